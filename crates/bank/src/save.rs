@@ -198,8 +198,8 @@ impl SavedEpoch {
 }
 
 impl Bank {
-    /// Restores the root bank of the last run, and verifies its bank hash. The accounts are not hashed again, because
-    /// they were verified when they were stored and each has a checksum.
+    /// Restores the root bank that the node saved before it stopped, and verifies its bank hash. The accounts are not
+    /// hashed again, because they were verified when they were stored and each has a checksum.
     pub fn resume(genesis: &Genesis, saved: SavedBank, accounts: Accounts) -> Result<Arc<Bank>, RestoreError> {
         if saved.genesis_hash != genesis.hash {
             return Err(RestoreError::OtherCluster { what: "genesis hash" });

@@ -75,7 +75,8 @@ impl Bank {
         simulation
     }
 
-    /// Substitutes the parent's SlotHistory, because a frozen bank's has its own slot, which programs never see.
+    /// Makes a simulation read the parent's SlotHistory sysvar. Freezing adds a bank's own slot to that sysvar, so the
+    /// transactions of a real block never see their slot in it.
     fn simulation_overrides(&self, tx: &PreparedTx) -> AccountOverrides {
         let mut overrides = AccountOverrides::default();
         let id = sysvar::slot_history::id();

@@ -45,7 +45,7 @@ impl Bank {
         self.blockhashes.read().expect("invariant: no panic while held").clone()
     }
 
-    /// Returns the fee rate governor, with the rate that was derived for this block.
+    /// Returns the fee rate governor, with this block's lamports per signature.
     pub fn fee_rate_governor(&self) -> &FeeRateGovernor {
         &self.fees
     }

@@ -46,7 +46,7 @@ pub struct StatusKeys {
     pub signature: Signature,
 }
 
-/// Serializes an optional hash without a tag, to stay compatible with versions that stored every message's hash.
+/// Serializes `Option<Hash>` as 32 plain bytes, to keep the on-disk layout of versions in which it was not optional.
 mod zeros_if_none {
     use {
         serde::{Deserialize, Deserializer, Serialize, Serializer},
@@ -72,7 +72,7 @@ pub struct SnapshotStatuses {
     roots: BTreeSet<Slot>,
 }
 
-/// The key slices and results of the transactions that used one blockhash in one slot.
+/// The results of one slot's transactions that used one blockhash, keyed by 20 bytes of a message hash or signature.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SlotKeys {
     slot: Slot,
@@ -133,7 +133,7 @@ impl StatusCache {
         (roots, outdated)
     }
 
-    /// Returns the entries that remain from the snapshot that the node first started from.
+    /// Returns the status cache entries that came from the node's initial snapshot and have not been evicted yet.
     pub(crate) fn before(&self) -> Arc<SnapshotStatuses> {
         self.restored.clone()
     }
@@ -162,8 +162,9 @@ impl StatusCache {
 }
 
 impl RootStatuses {
-    /// Converts the entries to a snapshot's format. New keys reuse the loaded snapshot's slice offset, because agave
-    /// uses one offset per blockhash for all slots (status_cache.rs: `insert_with_slice`).
+    /// Converts the status cache to a snapshot's format, which keeps 20 bytes of each key. A blockhash keeps the slice
+    /// offset that it was loaded with, because agave needs the same in all slots (status_cache.rs:
+    /// `insert_with_slice`).
     pub fn into_snapshot(self) -> SnapshotStatuses {
         let Self { roots, by_slot, restored } = self;
         let mut all = Arc::unwrap_or_clone(restored);
@@ -184,7 +185,7 @@ impl RootStatuses {
 }
 
 impl SnapshotStatuses {
-    /// Adds a key slice and its result. Panics if `slice_begin` exceeds 12, because a slice must lie within a hash.
+    /// Stores a transaction's result under 20 bytes of its hash or signature. Panics if their offset is over 12.
     pub fn insert(
         &mut self,
         slot: Slot,
@@ -208,7 +209,7 @@ impl SnapshotStatuses {
         self.roots = roots;
     }
 
-    /// Works like `set_roots`, and also removes the entries of older slots.
+    /// Sets the status cache's rooted slots, and removes the transaction results of slots before the oldest of them.
     pub(crate) fn keep_roots(&mut self, roots: BTreeSet<Slot>) {
         let oldest = roots.first().copied().unwrap_or_default();
         self.roots = roots;
@@ -222,7 +223,7 @@ impl SnapshotStatuses {
         &self.roots
     }
 
-    /// Groups the keys by root, and sorts each root's groups by blockhash.
+    /// Returns the transaction results of each rooted slot, grouped and sorted by their recent blockhash.
     pub fn by_root(&self) -> BTreeMap<Slot, Vec<(&Hash, &SlotKeys)>> {
         let mut by_root: BTreeMap<Slot, Vec<_>> = self.roots.iter().map(|root| (*root, Vec::new())).collect();
         for (blockhash, slots) in &self.by_blockhash {
@@ -238,12 +239,12 @@ impl SnapshotStatuses {
         ROOTS_KEPT
     }
 
-    /// Returns the number of keys in all slots.
+    /// Returns the number of message hashes and signatures in the snapshot's status cache.
     pub fn len(&self) -> usize {
         self.by_blockhash.values().flatten().map(|slot| slot.slices.len()).sum()
     }
 
-    /// Returns whether no slot has a key.
+    /// Returns whether the snapshot's status cache has no entries.
     pub fn is_empty(&self) -> bool {
         self.by_blockhash.is_empty()
     }
@@ -268,7 +269,7 @@ impl SnapshotStatuses {
 
 /// The number of roots in the status cache, which is the same as in agave.
 const ROOTS_KEPT: usize = solana_clock::MAX_RECENT_BLOCKHASHES;
-/// The length of a key slice (status_cache.rs: `CACHED_KEY_SIZE`).
+/// The bytes of a message hash or signature that a snapshot's status cache keeps (agave's `CACHED_KEY_SIZE`).
 const KEY_SLICE_BYTES: usize = 20;
 
 #[cfg(test)]

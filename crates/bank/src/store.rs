@@ -35,8 +35,8 @@ impl Bank {
         self.running_sum.note_writes(accounts, replaced, |key| all.load(key, &parent_view).map(|(account, _)| account));
     }
 
-    /// Returns the rules for updating the stakes cache (bank.rs: `in_epoch_rewards_period`). An epoch's first block
-    /// counts as part of the reward period, because it writes accounts before it has computed the rewards.
+    /// Returns the rules for updating the stakes cache, which depend on whether epoch rewards are being paid. That is
+    /// true in an epoch's first block even before it has computed the rewards (bank.rs: `in_epoch_rewards_period`).
     pub(crate) fn cache_rules(&self) -> CacheRules {
         let is_first = self.chain.epoch_schedule.get_epoch(self.parent_slot) < self.epoch;
         self.epoch_features.cache_rules(is_first || self.distribution.is_some())
@@ -56,7 +56,7 @@ impl Bank {
         self.store_sysvar_with(pubkey, data, lamports);
     }
 
-    /// Writes a sysvar with `lamports`, or the rent-exempt minimum if that is more. Any earlier surplus is burned.
+    /// Writes a sysvar and sets its balance to `lamports`, at least the rent-exempt minimum. Any excess is burned.
     pub(crate) fn store_sysvar_with(&self, pubkey: &Pubkey, data: Vec<u8>, lamports: u64) {
         let rent_epoch = self.load(pubkey).map_or(INITIAL_RENT_EPOCH, |(account, _)| account.rent_epoch());
         let lamports = lamports.max(self.minimum_balance(data.len()));

@@ -1,5 +1,5 @@
-//! Refreshes the SVM's sysvar cache after a block footer, without blocking. The SVM locks that cache while it executes,
-//! and a leader's discarded batches may still run after the block's end. The last of them then does the refresh.
+//! Reloads the SVM's sysvar cache after a block footer. The SVM locks that cache while it executes, and a leader's
+//! discarded transaction batches may still be running. To avoid waiting, the last batch to finish does the reload.
 
 use {crate::Bank, std::sync::MutexGuard};
 
@@ -19,7 +19,7 @@ impl Bank {
         output
     }
 
-    /// Lets simulations on this bank see the sysvars as they are now.
+    /// Reloads the SVM's sysvar cache once no leader batch is executing, so that simulations see the current sysvars.
     pub(crate) fn refresh_sysvar_cache(&self) {
         let mut batches = self.leader_batches();
         batches.is_refresh_due = true;

@@ -1,6 +1,5 @@
-//! Writes the sysvar accounts.
-//!
-//! SlotHashes and SlotHistory are edited as bytes, because serializing 131 KB would cost more than a small block.
+//! Writes the sysvar accounts. SlotHashes and SlotHistory are edited as raw bytes, because serializing SlotHistory's
+//! 131 KB in every slot would take longer than executing a small block.
 
 use {
     crate::Bank,

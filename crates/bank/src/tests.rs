@@ -38,12 +38,12 @@ pub(crate) struct World {
     identity: Pubkey,
 }
 
-/// Returns a frozen slot 0 with every gate of agave 4.4.0 active but Alpenglow. A test adds the later gates it needs.
+/// Returns a test chain with a frozen slot 0, in which all feature gates of agave 4.4.0 are active but Alpenglow's.
 pub(crate) fn world() -> World {
     world_with(Vec::new())
 }
 
-/// Works like `world`, with `accounts` added to the genesis or replacing those in it.
+/// Returns a test chain with a frozen slot 0, with `accounts` added to its genesis or replacing accounts in it.
 pub(crate) fn world_with(accounts: Vec<(Pubkey, AccountSharedData)>) -> World {
     let start = Bank::from_genesis(&genesis_with(accounts), GENESIS_HASH).unwrap();
     finish(&start);

@@ -46,7 +46,7 @@ pub struct GateAccount {
     /// The gate, if this version knows it. An unknown pending account may be no gate at all: anybody can create one,
     /// and the cluster activates only the ids that its software knows.
     pub gate: Option<Gate>,
-    /// The activation slot, or `None` while the gate is pending. It then activates next epoch at the earliest.
+    /// The slot in which the feature was activated, or `None` while it waits for an epoch boundary.
     pub activated_at: Option<Slot>,
     /// Whether this is an unknown feature gate that is assumed not to affect execution. See [`GateAccount::tolerate`].
     pub is_tolerated: bool,
@@ -62,8 +62,8 @@ impl GateAccount {
         Some(Self { id: *id, gate, activated_at, is_tolerated: false })
     }
 
-    /// Applies the operator's settings, and marks the unknown gates that agave must have dropped. A gate counts as
-    /// dropped if it is more than 30 epochs old at `slot`, and older than a gate that is new in our release.
+    /// Marks the unknown feature gates that need not stop the node: those that `settings` allow, and those that agave
+    /// must have removed, because they were activated over 30 epochs ago and before a gate that is new in our release.
     pub fn tolerate(all: &mut [Self], slot: Slot, schedule: &EpochSchedule, settings: &FeatureSettings) {
         let new = all.iter().filter(|account| account.gate.is_some_and(|gate| gate.is_new()));
         let newest = new.filter_map(|account| account.activated_at).max();
@@ -77,13 +77,13 @@ impl GateAccount {
         }
     }
 
-    /// Returns whether this version lacks the rules to execute blocks once the gate is active.
+    /// Returns whether this version does not implement the feature, and so cannot execute blocks once it is active.
     pub fn lacks_rules(&self) -> bool {
         self.gate.map_or(!self.is_tolerated, |gate| gate.rules == Rules::Announced) || self.is_of_older_genesis()
     }
 
-    /// Returns whether the gate is retired but active since slot 0, which means that an older release made this
-    /// development genesis. Public clusters activated their retired gates later, and those need no rules.
+    /// Returns whether a feature gate that agave has removed is active since slot 0, which means that an older release
+    /// made the genesis. Public clusters activated such gates after slot 0, and then they need no implementation.
     pub fn is_of_older_genesis(&self) -> bool {
         self.activated_at == Some(0) && self.gate.is_some_and(|gate| gate.rules == Rules::Retired)
     }
@@ -93,8 +93,9 @@ impl GateAccount {
         self.id == alpenglow::id()
     }
 
-    /// Returns whether this pending gate forces the node to stop at the next epoch. Only a known gate does: creating
-    /// its account takes the gate's private key, so the activation is real.
+    /// Returns whether this pending feature is unsupported, so that the node must exit before the next epoch. An
+    /// unknown id does not count, because anybody can create a feature account, whereas a known id needs its private
+    /// key.
     pub fn forces_exit(&self) -> bool {
         self.activated_at.is_none() && self.gate.is_some() && (self.lacks_rules() || self.is_alpenglow())
     }
@@ -126,8 +127,8 @@ impl Bank {
         (!unknown.is_empty()).then_some(UnsupportedChain::Features(unknown))
     }
 
-    /// Returns why this version cannot run a child at `slot`, if that child starts an epoch and so activates
-    /// unsupported gates. An unknown pending gate is no reason to stop.
+    /// Returns why this version cannot execute a child bank at `slot`, if the child starts an epoch that activates
+    /// unsupported features. Pending features with unknown ids are ignored, because anybody can create their accounts.
     pub fn unsupported_at(&self, slot: Slot) -> Option<UnsupportedChain> {
         if self.epoch_schedule().get_epoch(slot) == self.epoch() {
             return None;
@@ -140,7 +141,7 @@ impl Bank {
         (!begins.is_empty()).then_some(UnsupportedChain::Begins(begins))
     }
 
-    /// Returns the first slot of the next epoch if it activates rules that this version lacks.
+    /// Returns the first slot of the next epoch, if that epoch activates a feature that this version does not support.
     pub fn ends_at(&self) -> Option<Slot> {
         let next = self.epoch_schedule().get_first_slot_in_epoch(self.epoch() + 1);
         self.unsupported_at(next).map(|_| next)
@@ -157,7 +158,7 @@ impl Bank {
         self.gate_accounts_with(&self.forks.feature_settings())
     }
 
-    /// Returns an active gate that this version could not follow with these settings.
+    /// Returns the id of an active feature gate that would be unsupported if the node switched to `settings`.
     pub fn active_gate_lost_with(&self, settings: &FeatureSettings) -> Option<Pubkey> {
         let mut gates = self.gate_accounts_with(settings).into_iter();
         gates.find(|gate| gate.activated_at.is_some() && gate.lacks_rules()).map(|gate| gate.id)
@@ -260,7 +261,7 @@ mod tests {
         }
     }
 
-    /// The activation must be written to the feature account, because that write is part of the bank hash.
+    /// A gate that Tandem itself implements must be marked active in its account too, because the bank hash covers it.
     #[test]
     fn a_gate_whose_rules_are_ours_begins_with_an_epoch() {
         check(PROGRAM_DATA_FLOOR, feature_account(Some(0)), None);

@@ -32,7 +32,7 @@ use {
     },
 };
 
-/// The sender that reports the block in production to the BAM node. Only the newest state is sent.
+/// A sender that tells the BAM node the progress of the block that we are producing. Only the newest update is sent.
 #[derive(Clone, Default)]
 pub struct LeaderFeed(watch::Sender<LeaderState>);
 
@@ -159,7 +159,7 @@ impl Session<'_> {
         Err(EngineError::Malformed("no heartbeat for 6 s"))
     }
 
-    /// Reports the BAM node's builder fee and addresses after its first heartbeat, and then each valid change of them.
+    /// Emits the BAM node's builder fee and addresses as an event after its first heartbeat, and whenever they change.
     async fn follow_config(&self) -> Result<Infallible, EngineError> {
         let mut terms = self.terms().await?;
         let _the_sender_outlives_this = self.heard_at.subscribe().wait_for(Option::is_some).await.is_ok();
@@ -204,7 +204,7 @@ impl Session<'_> {
 /// The most batch results in one message. The BAM node closes the stream if a message has more.
 const RESULTS_PER_MESSAGE: usize = 24;
 const RESULTS_WAITING_MAX: usize = 1 << 16;
-/// The capacity of the queue to the BAM node, which bounds how many messages a pong waits behind.
+/// The most messages queued for the BAM node. It is small, because the node disconnects if our pong is delayed.
 const UNSENT_MAX: usize = 8;
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(6);

@@ -1,4 +1,4 @@
-//! Connects to an engine or a BAM node and makes gRPC calls, each with a deadline and a size limit for answers.
+//! Connects to a Jito block engine or BAM node and makes gRPC calls, each with a deadline and a response size limit.
 
 use {
     crate::EngineUrl,
@@ -56,7 +56,7 @@ pub(crate) fn method_of(path: &'static str) -> &'static str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// Opens a connection that sends HTTP/2 pings, because the streams have no heartbeat.
+/// Opens a gRPC connection that detects a dead server by HTTP/2 pings, because the streams carry no heartbeat.
 pub(crate) async fn connect(url: &EngineUrl, ping_every: Duration) -> Result<Channel, EngineError> {
     let failed = |error: tonic::transport::Error| {
         let causes = iter::successors(Some(&error as &dyn Error), |error| (*error).source());
@@ -90,7 +90,7 @@ pub(crate) async fn call<Q: Message + 'static, A: Message + Default + 'static>(
     answer.map(tonic::Response::into_inner).map_err(|status| EngineError::of_call(path, &status))
 }
 
-/// Opens a stream. It has no deadline, because some servers answer only with the stream's first message.
+/// Subscribes to a gRPC stream without a deadline, because some servers do not respond until they have a message.
 pub(crate) async fn subscribe<A: Message + Default + 'static>(
     channel: &Channel,
     path: &'static str,
@@ -102,7 +102,7 @@ pub(crate) async fn subscribe<A: Message + Default + 'static>(
     stream.await.map(tonic::Response::into_inner)
 }
 
-/// Opens a stream in each direction. The server may answer only after our first message.
+/// Opens a bidirectional gRPC stream. The call may not return until `outgoing` has yielded its first message.
 pub(crate) async fn open_duplex<Q: Message + 'static, A: Message + Default + 'static>(
     channel: &Channel,
     path: &'static str,
@@ -130,5 +130,5 @@ fn request<Q>(question: Q, token: Option<&AsciiMetadataValue>) -> Request<Q> {
 const DEADLINE: Duration = Duration::from_secs(10);
 pub(crate) const PING_EVERY: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// The largest streamed message. It is gRPC's default, so no block engine that works with other clients exceeds it.
+/// The size limit of a message from a block engine or BAM stream. It is gRPC's default, which other clients use too.
 const STREAM_MESSAGE_BYTES_MAX: usize = 4 << 20;

@@ -64,7 +64,7 @@ pub struct Client {
     connection: watch::Receiver<Connection>,
 }
 
-/// The events and BAM batches of one login. Dropping it closes the streams and forgets the tokens.
+/// A logged-in session that yields bundles or BAM batches. Dropping it closes its streams and discards its tokens.
 pub struct Session {
     events: mpsc::Receiver<Event>,
     batches: mpsc::Receiver<bam::Batch>,
@@ -122,7 +122,7 @@ impl Drop for Client {
 }
 
 impl Session {
-    /// Returns the next event, without waiting.
+    /// Returns the next event from the block engine or BAM node, such as received bundles. It never blocks.
     pub fn next_event(&mut self) -> Option<Event> {
         self.events.try_recv().ok()
     }
@@ -141,7 +141,7 @@ struct Connector {
     state: watch::Sender<Connection>,
     ranking: watch::Receiver<Ranking>,
     failure: Arc<Notify>,
-    /// The regions that have failed, each with the time until which it is skipped unless all regions have failed.
+    /// The failed block engine regions, each with the time until which other regions are preferred to it.
     avoided: Vec<(EngineUrl, Instant)>,
     ping_every: Duration,
 }
@@ -185,7 +185,8 @@ impl Connector {
         self.ranking.borrow().iter().flatten().find(|region| !is_avoided(region)).cloned()
     }
 
-    /// Connects to one region and runs sessions there. Returns `Ok` to reconnect to a better one or with fewer pings.
+    /// Connects to one block engine region and runs sessions there. `Ok` tells the caller to reconnect, because another
+    /// region now ranks first or the server wants fewer keepalive pings.
     async fn stay_at(&mut self, region: &Region) -> Result<(), Failure> {
         let unreachable = |error| Failure(error, AVOID_UNREACHABLE_FOR);
         let channel = connect(&region.url, self.ping_every).await.map_err(unreachable)?;
@@ -253,7 +254,7 @@ impl Connector {
     }
 }
 
-/// The most queued session events. Each holds a message of up to 4 MiB, and several times that once decoded.
+/// The most block engine messages that wait for the consumer. It is low because each has up to 4 MiB before decoding.
 const EVENTS_WAITING_MAX: usize = 2;
 /// The most BAM batches that may be queued. Each has up to 20 KiB.
 const BATCHES_WAITING_MAX: usize = 4_096;
@@ -263,8 +264,8 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 const BAM_RETRY_DELAY: Duration = Duration::from_secs(1);
 const BAM_REFUSAL_MAX: Duration = Duration::from_secs(20);
-/// How long an unreachable region is avoided. By then the next ranking has shown whether it answers.
+/// How long an unreachable block engine region is skipped: until the regions' round trips have been measured again.
 const AVOID_UNREACHABLE_FOR: Duration = Duration::from_secs(12);
 const AVOID_REFUSING_FOR: Duration = Duration::from_secs(120);
-/// The longest interval between keepalive pings. By default a gRPC server allows one every five minutes.
+/// The limit for backing off keepalive pings. It exceeds the five minutes that a gRPC server demands by default.
 const PING_EVERY_MAX: Duration = Duration::from_secs(640);

@@ -1,4 +1,4 @@
-//! Lists the regions of an engine or the nodes of a BAM registry, and keeps them ranked by their round trip.
+//! Lists a Jito block engine's regions or a BAM registry's nodes, and keeps them sorted by round-trip time.
 
 use {
     crate::{
@@ -33,7 +33,7 @@ struct RegionList {
     fallbacks: Vec<Region>,
 }
 
-/// Ranks the regions by round trip periodically, so that no login waits for it. `failure` triggers an early ranking.
+/// Sorts the block engine's regions by latency periodically and after a `failure`, so that no login has to measure.
 pub(crate) async fn keep_ranked(setup: &ClientSetup, ranking: watch::Sender<Ranking>, failure: &Notify) {
     let mut last_good: Option<RegionList> = None;
     loop {
@@ -58,7 +58,7 @@ pub(crate) async fn keep_ranked(setup: &ClientSetup, ranking: watch::Sender<Rank
     }
 }
 
-/// Checks that the server answers, and returns the round trip. A server that refuses the method has answered too.
+/// Measures the round trip of one gRPC call to a block engine or BAM node. A refusal of the call counts as a reply.
 pub(crate) async fn probe(setup: &ClientSetup, channel: &Channel) -> Result<Duration, EngineError> {
     let (asked, path) = (Instant::now(), if setup.protocol.is_bam() { GET_CONFIG } else { GET_ENDPOINTS });
     match call::<(), ()>(channel, path, (), None).await {
@@ -122,7 +122,7 @@ async fn rank(setup: &ClientSetup, listed: &RegionList) -> (Vec<Region>, bool) {
     (ranked, timed.len() == listed.regions.len())
 }
 
-/// Converts an advertised endpoint to a region, unless it would drop TLS or resolves to a disallowed address.
+/// Validates a region that the block engine lists. Returns `None` for a forbidden address or a downgrade to HTTP.
 async fn admit(setup: &ClientSetup, endpoint: &Endpoint) -> Option<Region> {
     let url: EngineUrl = endpoint.url.parse().ok()?;
     let addresses = resolve(&url.host_and_port()).await;
@@ -149,11 +149,11 @@ async fn round_trip(setup: &ClientSetup, url: &EngineUrl) -> Option<Duration> {
 }
 
 const RANK_EVERY: Duration = Duration::from_secs(300);
-/// The interval between rankings while a region does not answer. It is short, because that region may be the nearest.
+/// How often block engine regions are measured while one is down, so that the nearest is used soon after it recovers.
 const RANK_DEGRADED_EVERY: Duration = Duration::from_secs(10);
 const READ_REGISTRY_EVERY: Duration = Duration::from_secs(45);
 const RANK_PAUSE_MIN: Duration = Duration::from_secs(2);
 const REGIONS_MAX: usize = 32;
 const PROBES: usize = 3;
-/// The time limit for measuring a region with a connection and three calls. A slower region is useless to a leader.
+/// The time that a block engine region gets to connect and answer three probes. A slower one is useless to a leader.
 const RANKING_TIME_MAX: Duration = Duration::from_secs(3);

@@ -28,7 +28,7 @@ use {
 /// Signs logins with the validator identity during one session.
 pub trait Authority: Send + Sync {
     fn identity(&self) -> Pubkey;
-    /// Returns whether this machine still has recent proof that it owns the identity.
+    /// Returns whether this machine recently confirmed that it, and not its failover peer, may use the identity.
     fn is_owner(&self) -> bool;
     /// Signs the login text for an engine's challenge, or says why not.
     fn sign_login(&self, challenge: &str) -> Result<Login, String>;
@@ -44,7 +44,7 @@ pub struct Login {
 
 /// An event in a session with a block engine or BAM node. The transactions that it carries are not verified.
 pub enum Event {
-    /// The server has accepted the login and set its builder fee. This precedes all transactions, and may repeat.
+    /// The server accepted the login with these terms. This comes before any transaction, and may come again later.
     Accepted(SessionTerms),
     /// The stream of bundles or batches is open.
     StreamOpened,
@@ -56,14 +56,14 @@ pub enum Event {
     Ended(EngineError),
 }
 
-/// The builder fee and the addresses that a block engine or BAM node sets for a session, without disallowed ones.
+/// The settings that a block engine or BAM node dictates: its fee, and its addresses that pass `allows_address`.
 #[derive(Clone)]
 pub struct SessionTerms {
     pub builder: BuilderFee,
     pub shred_receivers: Vec<SocketAddr>,
     /// The QUIC TPU and TPU forwards addresses at which BAM receives transactions for this validator.
     pub tpu: Option<[SocketAddr; 2]>,
-    /// The feed on which a BAM session expects the state of the block in production.
+    /// The sender for telling the BAM node the progress of our block, or `None` in a block engine session.
     pub leader_feed: Option<bam::LeaderFeed>,
 }
 
@@ -137,7 +137,7 @@ impl Driver<'_> {
         Err(EngineError::Closed { method: method_of(path) })
     }
 
-    /// Asks for the builder's fee now and then, and renews each token before it expires. The streams stay open.
+    /// Polls the block builder's fee, and renews the access and refresh tokens in time, without closing the streams.
     async fn renew(&self, mut access: Token, mut refresh: Token) -> Result<Infallible, EngineError> {
         loop {
             let builder = self.builder_fee(&access).await?;

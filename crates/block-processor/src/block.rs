@@ -30,7 +30,7 @@ pub fn replay_block(
     replay_read(parent, slot, &blockstore.components(slot, 0), blockstore)
 }
 
-/// Works like `replay_block`, with components that were already read.
+/// Replays a complete block on `parent` from components that the caller has already read, and freezes its bank.
 pub(crate) fn replay_read(
     parent: &Arc<Bank>,
     slot: Slot,
@@ -62,13 +62,13 @@ pub struct ReplayingBlock {
     rules: Rules,
     parent_id: Option<BlockId>,
     last_hash: Hash,
-    /// The bank hash from an earlier replay on this node, which verified the signatures, certificates and PoH.
+    /// The bank hash, if this node replayed the block before. Signatures, certificates and PoH then need no check.
     checked_before: Option<Hash>,
     /// Whether the footer's certificates go unverified, because the block is an ancestor of a finalized one.
     trusts_footer: bool,
     /// Whether a hard fork was added after the leader wrote the footer, so that the footer's bank hash cannot match.
     has_new_hash: bool,
-    /// The shred version that the footer's votes were signed for.
+    /// The shred version with which the certificates in the block's footer are verified.
     shred_version: u16,
     form: FormCheck,
     records: Vec<TransactionRecord>,
@@ -85,7 +85,7 @@ enum Rules {
 }
 
 impl ReplayingBlock {
-    /// Creates the bank of `slot` on `parent`. Transactions that name our `vote_account` are collected separately.
+    /// Starts replaying `slot` in a child bank of `parent`. Transactions that use `vote_account` are also listed apart.
     pub fn begin(parent: &Arc<Bank>, slot: Slot, checked_before: Option<Hash>, vote_account: Option<Pubkey>) -> Self {
         let mut replaying = Self::of(Bank::child(parent, slot), parent, checked_before, vote_account);
         if checked_before.is_some() {
@@ -149,8 +149,8 @@ impl ReplayingBlock {
         self.trusts_footer = true;
     }
 
-    /// Checks what the shreds say of the parent: an UpdateParent marker, and under Tower BFT the chained block id
-    /// (blockstore_processor.rs: check_chained_block_id, v4.4.0). A root without a block id passes.
+    /// Validates the block's UpdateParent marker and, under Tower BFT, that its shreds chain to the parent's block id
+    /// (blockstore_processor.rs: check_chained_block_id, v4.4.0). The latter is skipped if that id is unknown.
     pub fn check_parent(&mut self, blockstore: &BlockstoreReader) -> Result<(), DeadReason> {
         let slot = self.bank.slot();
         blockstore.check_parent_update(slot).or_else(|error| self.form.report(FormFault::UpdateParent(error)))?;
@@ -162,7 +162,7 @@ impl ReplayingBlock {
         }
     }
 
-    /// Compares the parent's block id with the one in the header. agave does not do so for a child of slot 0.
+    /// Checks that the block's header names its parent's block id. As in agave, a child of slot 0 is not checked.
     fn check_parent_id(&mut self, claimed: BlockId) -> Result<(), DeadReason> {
         let slot = self.bank.parent_slot();
         match self.parent_id.filter(|parent| slot > 0 && *parent != claimed) {
@@ -175,9 +175,9 @@ impl ReplayingBlock {
         }
     }
 
-    /// Executes the block's next components. `on_entries` gets their entries before they are checked.
-    ///
-    /// While an UpdateParent marker may still come, a failure only stops execution, and `finish` returns it.
+    /// Executes the block's next components. `on_entries` gets their entries before they are checked. While an
+    /// UpdateParent marker could still discard these entries, a failure does not make the block dead: execution stops,
+    /// and `finish` returns the error later.
     pub fn execute(&mut self, components: &[Component], on_entries: impl Fn(&[Entry])) -> Result<(), DeadReason> {
         if self.deferred_failure.is_some() {
             return Ok(());
@@ -346,7 +346,8 @@ impl ReplayingBlock {
         Ok(FinishedBlock { bank, records, capture, own_tower_votes, hash_before, waived, timings })
     }
 
-    /// Ends a block that lacks ticks. The hash of its last entry becomes its blockhash.
+    /// Completes the bank of a block with too few ticks, if that fault is waived. The last entry's hash is the
+    /// blockhash.
     fn complete_bank(&mut self) -> Result<(), DeadReason> {
         while !self.bank.is_complete() {
             self.form.report(FormFault::Ticks(TickError::TooFewTicks))?;

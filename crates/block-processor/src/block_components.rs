@@ -35,7 +35,7 @@ pub(crate) struct BlockComponentProcessor {
 }
 
 impl BlockComponentProcessor {
-    /// Reads the next component of `bank`'s block. Returns `None` for a marker that is out of place and has no effect.
+    /// Parses the block's next entry batch or marker. Returns `None` for a misplaced marker that replay ignores.
     pub fn read(
         &mut self,
         component: &Component,
@@ -85,7 +85,7 @@ impl BlockComponentProcessor {
         Ok(BlockComponent::Header(marker.as_header()))
     }
 
-    /// Returns true if an UpdateParent marker may still come and discard what was read so far.
+    /// Returns whether the leader may still send an UpdateParent marker, which discards the block's earlier entries.
     pub fn may_be_discarded(&self, bank: &Bank) -> bool {
         !self.is_after_update_parent && bank.allows_update_parent(bank.slot())
     }

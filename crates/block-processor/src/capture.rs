@@ -44,8 +44,8 @@ impl BlockCapture {
         self.released > 0
     }
 
-    /// Takes the released entries whose transactions are all in `records`, for the gRPC stream. The account writes move
-    /// from `records` into the result, so that the transaction history does not keep them.
+    /// Removes and returns the entries that are ready for the gRPC stream: released, and with all their transactions in
+    /// `records`. Account writes are moved out of `records`, so that the transaction history does not keep them.
     pub fn take(&mut self, records: &mut [TransactionRecord]) -> Option<Run<TransactionRecord>> {
         let (first, mut entries) = (self.taken, Vec::new());
         while self.released > 0

@@ -1,5 +1,5 @@
-//! Writes a snapshot archive of a stopped node's state. It begins with the accounts of the last root if it can, and
-//! otherwise with the newest archives or the genesis, and replays the ledger from there.
+//! Writes a snapshot archive for a stopped node. It replays the ledger up to the requested slot, starting from the
+//! stored accounts of the last root if possible, and otherwise from the newest snapshot archives or the genesis.
 
 use {
     crate::{
@@ -30,7 +30,7 @@ pub struct SnapshotOptions {
     pub snapshots: PathBuf,
     /// The slot of the snapshot, or `None` for the last root.
     pub slot: Option<Slot>,
-    /// The hard forks of a cluster restart, at `slot` or later. A slot that is named twice counts twice.
+    /// The hard fork slots of a cluster restart, at `slot` or later. A repeated slot adds another hard fork there.
     pub hard_forks: Vec<Slot>,
     /// The state changes of a cluster restart. If there are any, the snapshot is of a new child of `slot`.
     pub changes: RestartChanges,
@@ -44,7 +44,7 @@ pub struct SnapshotOptions {
 }
 
 impl SnapshotOptions {
-    /// Returns whether the hard forks apply to the block of `slot`, which is then replayed, and not to its new child.
+    /// Returns whether `slot` must be replayed with the new hard forks, instead of adding them to a new child bank.
     fn forks_at_slot(&self) -> bool {
         self.hard_forks.iter().any(|fork| self.changes.is_empty() || Some(*fork) == self.slot)
     }

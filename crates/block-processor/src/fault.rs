@@ -19,7 +19,7 @@ pub enum DeadReason {
     Form(#[from] FormFault),
     #[error("{0} (rule {rule})", rule = .0.rule().name())]
     State(#[from] StateFault),
-    /// The block names another parent block id. It may be valid, if our parent is the wrong version of a duplicate.
+    /// The block names a parent block id other than ours. It may be valid if the parent's slot has duplicate blocks.
     #[error("its header or UpdateParent marker names block {claimed}, but its parent's id here is {parent}")]
     OtherParent { claimed: BlockId, parent: BlockId },
     /// The block's shreds are no longer in the blockstore, which does not mean that the block is invalid.
@@ -184,14 +184,14 @@ impl From<BlockComponentError> for DeadReason {
     }
 }
 
-/// The evidence on which replay accepts a block although it breaks format rules (`FormFault`).
+/// The reason why replay accepts a block although it breaks format rules (`FormFault`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Waiver {
-    /// The cluster has finalized the block with this id, or a descendant. Replay freezes no block with another id.
+    /// Format rules are waived only for the block with this id, because the cluster finalized it or a descendant.
     BlockId(BlockId),
-    /// The cluster has confirmed this bank hash under Tower BFT. A block with another one is dead.
+    /// Format rules are waived only if replay gives this bank hash, which the cluster confirmed under Tower BFT.
     BankHash(Hash),
-    /// This node has accepted the stored block before.
+    /// Format rules are waived because this node has already replayed and accepted the same stored block.
     Replayed,
 }
 

@@ -33,8 +33,8 @@ impl FirstBank {
     }
 }
 
-/// Loads the newest archives in `snapshots` at or below `slot`, or else the genesis bank. It does not use the node's
-/// stored accounts: `scratch_accounts` provides a temporary store.
+/// Loads a bank from the newest snapshot at or below `slot`, or else from the genesis. Its accounts go into a temporary
+/// store (`scratch_accounts`), so the node's own accounts are not touched.
 pub fn first_bank(
     snapshots: Option<&Path>,
     genesis: &Genesis,
@@ -56,7 +56,7 @@ pub fn first_bank(
     }
 }
 
-/// Loads and fully verifies snapshot archives, and saves their bank with the accounts. `report` gets the progress.
+/// Loads and verifies a snapshot, and saves its bank in the accounts store. `report` receives the progress.
 pub fn snapshot_bank(
     source: &Source,
     genesis: &Genesis,

@@ -25,7 +25,7 @@ pub trait SignFecSet<E>: FnMut(u32, &Hash) -> Result<Signature, E> {}
 
 impl<E, F: FnMut(u32, &Hash) -> Result<Signature, E>> SignFecSet<E> for F {}
 
-/// A block that this node is producing. Once the signer has refused a FEC set, no more of it may be sent.
+/// A block that this node is producing. If signing one of its FEC sets fails, no further shreds may be sent.
 #[doc(alias = "StandardBroadcastRun")]
 pub struct BlockInProgress {
     bank: Arc<Bank>,
@@ -40,7 +40,7 @@ pub struct BlockInProgress {
     /// The PoH hash of the last entry, or the parent's blockhash before the first.
     last_hash: Hash,
     coalescer: Coalescer,
-    /// The entry batches that the coalescer has emitted and that are not shredded yet.
+    /// The entries that have been grouped into batches for shredding, but are not shredded yet.
     batches: Vec<Batch>,
     records: Vec<TransactionRecord>,
     capture: BlockCapture,
@@ -65,9 +65,9 @@ impl CommittedBatch {
         self.first_error.as_ref()
     }
 
-    /// Executes and commits `txs` in order. Returns each outcome, with the transaction if it was not processed. Batches
-    /// without a conflict may run at the same time. If `may_commit` refuses after the execution, the bank is unchanged
-    /// and the error has all transactions.
+    /// Executes and commits a leader's batch. Returns each transaction's outcome, and hands back unprocessed ones.
+    /// Batches without account conflicts may run in parallel. If `may_commit` returns false after the execution,
+    /// nothing is committed, and `Err` hands back all of `txs`.
     pub fn of(
         bank: &Bank,
         txs: Vec<PreparedTx>,
@@ -111,7 +111,7 @@ pub enum EndError<E> {
     Shreds(#[from] MakeError<E>),
 }
 
-/// Why a block cannot switch to another parent. Except after `Shreds`, the block is unchanged and can be aborted.
+/// The reason why a leader's block cannot switch parents. Every variant but `Shreds` leaves the block unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateError<E> {
     #[error("followers would refuse an UpdateParent marker that names slot {0}")]
@@ -123,8 +123,9 @@ pub enum UpdateError<E> {
 }
 
 impl BlockInProgress {
-    /// Starts a block, or returns `None` if the parent has no block id or is too far back. `parent_root` is the
-    /// parent's last Merkle root, or its block id after a snapshot (standard_broadcast_run.rs: reinitialize_state).
+    /// Starts producing a block, or returns `None` if the parent has no block id or is too old for a shred's parent
+    /// offset. The first FEC set chains to `parent_root`: the parent's last Merkle root, or its block id if it came
+    /// from a snapshot (standard_broadcast_run.rs: reinitialize_state).
     pub fn begin(parent: &Arc<Bank>, slot: Slot, parent_root: Hash) -> Option<Self> {
         let header = Header { parent: parent.slot(), parent_id: parent.block_id()? };
         let shred_version = shred_version(&parent.genesis_hash(), &parent.hard_forks());
@@ -152,7 +153,7 @@ impl BlockInProgress {
         &self.bank
     }
 
-    /// Records a committed batch as an entry. Under Tower BFT, `pacer` drives PoH and must have room for the entry.
+    /// Records a committed batch as an entry. Under Tower BFT, `pacer` runs PoH, and must have a hash left for it.
     pub fn add(
         &mut self,
         now: MonoTime,
@@ -182,7 +183,7 @@ impl BlockInProgress {
         }
     }
 
-    /// Returns the time at which the pending entries are due to be shredded by `cut`, unless more are added first.
+    /// Returns when `cut` must next be called to shred the waiting entries. Adding entries may change this time.
     pub fn next_cut(&self) -> Option<MonoTime> {
         self.coalescer.next_deadline()
     }
@@ -264,7 +265,7 @@ impl BlockInProgress {
         self.records
     }
 
-    /// Returns shreds that end the block as dead, so that followers stop repairing it.
+    /// Abandons the block, and returns final shreds that make other validators mark it dead and stop repairing it.
     pub fn abort<E>(&mut self, sign: &mut impl SignFecSet<E>) -> Result<Vec<ShredBatch>, MakeError<E>> {
         self.batches.clear();
         self.coalescer.abandon(&mut self.batches);
@@ -315,7 +316,7 @@ impl BlockInProgress {
         Ok(shreds)
     }
 
-    /// Shreds one component. `tick` is the reference tick, from which followers judge whether shreds are late.
+    /// Shreds one entry batch or marker. `tick` is the shreds' reference tick, by which receivers time their repairs.
     fn shred<E>(
         &mut self,
         component: &[u8],
@@ -343,7 +344,7 @@ impl BlockInProgress {
     }
 }
 
-/// A block may switch to a new parent only while 1/`RESTART_SHARE` of the slot's data shred limit is still unused.
+/// A leader may restart its block on a new parent only while an eighth of the slot's data shreds is still unused.
 const RESTART_SHARE: u32 = 8;
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ fn descendants(root: Slot, blocks: &BlockstoreReader, until: Slot) -> BTreeMap<S
     parents
 }
 
-/// Maps each slot but the last to the newest common ancestor, at or below it, of all later slots.
+/// Maps each slot to the newest slot that can be rooted once it is replayed: an ancestor of all remaining blocks.
 fn trunk(parents: &BTreeMap<Slot, Slot>) -> BTreeMap<Slot, Slot> {
     let back = |slot: Slot, until: Slot| {
         let line = std::iter::successors(Some(slot), |slot| parents.get(slot).copied());

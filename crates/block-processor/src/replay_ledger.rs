@@ -15,7 +15,7 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// The bank of a replayed root, with the hash that it should have.
+/// The bank of a rooted slot that was replayed again, with the bank hash that the blockstore has for it.
 pub struct ReplayedRoot {
     pub bank: Arc<Bank>,
     /// The bank hash in the blockstore, or `None` if the node never froze this block.

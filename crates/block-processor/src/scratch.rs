@@ -11,8 +11,8 @@ use {
     tandem_snapshot::{SnapshotError, Source},
 };
 
-/// Returns an empty, temporary accounts store for loading the snapshot `source`. It is in `scratch` if that is given,
-/// in memory for small archives, and otherwise on the disk of the archives or of the temporary folder.
+/// Returns an empty, temporary accounts store for loading the snapshot `source`. It is in the folder `scratch` if
+/// given. Otherwise small snapshots use memory, and large ones the archives' folder or the system's temporary one.
 pub fn scratch_accounts(source: Option<&Source>, scratch: Option<&Path>) -> Result<Accounts, Failure> {
     let archives = source.into_iter().flat_map(|source| iter::once(&source.full).chain(&source.incremental));
     let archive_bytes: u64 = archives.filter_map(|path| fs::metadata(path).ok()).map(|file| file.len()).sum();

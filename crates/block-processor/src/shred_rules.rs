@@ -1,7 +1,7 @@
-//! Checks the rules for the shreds of a complete block, by the feature gates of the block's own fork.
+//! Checks during replay that a complete block's shreds are valid under the feature gates of the block's own fork.
 //!
-//! Admission and the blockstore apply most of these rules as the shreds arrive. That is not enough: a node that catches
-//! up may store a slot before it has replayed an activation, and a block that is fetched again is stored unchecked.
+//! Most of these checks also run when shreds arrive. They are repeated because a node that is catching up may store a
+//! slot before it knows that a feature is active, and because a block that is fetched again is stored unchecked.
 
 use {
     crate::fault::{DeadReason, FormFault},
@@ -10,7 +10,7 @@ use {
     tandem_ledger::{BlockstoreReader, FecCheckError},
 };
 
-/// Returns the first rule that the shreds of the bank's block break.
+/// Validates the shreds of `bank`'s block, and returns the first violation as the reason why the block is dead.
 pub(crate) fn check_shreds(bank: &Bank, blockstore: &BlockstoreReader) -> Result<(), DeadReason> {
     let (slot, limit) = (bank.slot(), bank.slot_params().data_shreds_max);
     let form = blockstore.shred_form(slot).ok_or(DeadReason::Gone)?;

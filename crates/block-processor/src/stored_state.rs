@@ -1,4 +1,4 @@
-//! Opens the rooted accounts of the previous run, and either resumes from them or replaces them.
+//! Opens the accounts that the node stored before it stopped, to resume from them or replace them from a snapshot.
 
 use {
     std::{
@@ -19,7 +19,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The accounts store and the saved root bank that the previous run left on disk.
+/// The accounts store and the root bank that the node left on disk when it last stopped.
 pub struct StoredState {
     folder: PathBuf,
     store: DiskStore,
@@ -118,7 +118,7 @@ impl StoredState {
         commit_load(self.store.begin_replacement(&self.options).map_err(|error| failed(&error))?, load)
     }
 
-    /// Lets `load` apply an incremental snapshot to the stored accounts atomically. `base` must not exceed their root.
+    /// Runs `load` to apply an incremental snapshot atomically. Panics if its `base` slot is after the stored root.
     pub fn apply_increment<T>(
         self,
         base: Slot,
@@ -144,7 +144,7 @@ fn failed(error: &dyn std::error::Error) -> Failure {
     Failure::caused(Status::Failed, error)
 }
 
-/// Returns accounts store options that index vote, stake and feature accounts, for startup and epoch boundaries.
+/// Returns store options that index vote, stake and feature accounts, which startup and epoch boundaries must list.
 pub(crate) fn store_options(secondary: Option<AccountIndex>, cache_bytes_max: u64) -> StoreOptions {
     let programs = [solana_sdk_ids::vote::id(), solana_sdk_ids::stake::id(), solana_sdk_ids::feature::id()];
     let owners = secondary.is_some().then(|| OwnerFilter::default().and(programs));

@@ -9,7 +9,7 @@ use {
     std::iter::repeat_n,
 };
 
-/// An aggregate signature with the bitmap of its signers' ranks. `S` has 96 bytes in blocks and 192 in messages.
+/// An aggregate BLS signature and its signer bitmap. The signature `S` has 96 bytes in blocks and 192 in datagrams.
 #[derive(Clone, Copy, Debug)]
 pub struct Aggregate<'a, S> {
     pub signature: &'a S,
@@ -41,7 +41,7 @@ impl<S: AsSignatureAffine> Aggregate<'_, S> {
         }
     }
 
-    /// Verifies the signature against `signed`, which is in the order that `signers` returns. An empty list fails.
+    /// Verifies the aggregate against each signer's vote and key, ordered as by `signers`. Fails without signers.
     pub fn verify(&self, signed: &[(Vote, BlsPublicKey)], shred_version: u16) -> Result<(), AggregateError> {
         let failed = |_| AggregateError::Signature;
         let keys = signed.iter().map(|(_, key)| &key.key);

@@ -142,14 +142,14 @@ fn holds(key: &blst_p1_affine, signature: &blst_p2_affine, message: &[u8]) -> bo
     is_taken && pairing.finalverify(None)
 }
 
-/// The bits of each signature's random weight in batch verification. Invalid signatures cancel out once in 2^48 online
-/// tries, and each failed try gets the sender banned.
+/// The bits of the random factor that each signature is multiplied by in batch verification. Forged signatures then
+/// cancel out in one of 2^48 batches, which is enough because each failed attempt gets its sender banned.
 const WEIGHT_BITS: u32 = 48;
 const DIGIT_BITS_MAX: u32 = 7;
-/// The number of partial signature sums that get a subgroup check in batch verification. A point outside the subgroup
-/// passes all of them (only seven when the weights use the widest digits) less than once in 2^24 tries.
+/// The most partial sums of a signature batch that are checked to be in the G2 subgroup, instead of checking each
+/// signature. The largest batches have only seven. A bad point passes all checks less than once in 2^24 tries.
 const SUBGROUP_CHECKS: u32 = 8;
-/// The batch size below which each signature gets its own subgroup check.
+/// In a batch of fewer BLS signatures than this, each is checked separately for membership in the G2 subgroup.
 const SMALL_BATCH: usize = 32;
 
 #[cfg(test)]
@@ -229,7 +229,8 @@ mod tests {
         assert_eq!(verify_sum(VOTE, 9, &[(key(1), [1; 192])]), None, "no point of the curve");
     }
 
-    /// Checks the weighted signature sum directly, because the fallback to bisection would hide a wrong sum.
+    /// Summing weighted signatures digit by digit must equal blst's sum. Other tests would miss a wrong sum, because
+    /// verification then splits the batch and still reaches the right result.
     #[test]
     fn the_sum_by_digits_is_the_sum() {
         let bytes = |n| solana_bls_signatures::Signature::from(signature(n, VOTE)).0;
@@ -243,18 +244,19 @@ mod tests {
         }
     }
 
-    /// Two validators swap their signatures of the same vote, which leaves the plain aggregate unchanged.
+    /// Two validators swap their signatures of one vote. The sum is unchanged, but both must be found invalid.
     #[test]
     fn false_ones_do_not_make_up_for_each_other() {
         let [one, other] = [1, 2].map(|n| signature(n, VOTE));
         assert_eq!(check(&[(1, other), (2, one), (3, signature(3, VOTE))]), [false, false, true]);
     }
 
-    /// The number of points on the curve divided by 13², in hexadecimal.
+    /// The order of BLS12-381's signature curve divided by 13², in hex. Multiplying by it gives a point of order 13.
     const ALL_BUT_13: &str = "4005449cda731a7136c440a0c65b728ba1c1fa6b6708356f3b9bdc84396cab33907d71557a7d33677f5d45f7cedb8cf\
                               dac10ff1fc5b48d6461e907737d78e96568f2d18c750b4b3ca5c33c3fd8ff8a70629888281914529f4e3380941cfdd";
 
-    /// A pairing ignores an added point from outside the subgroup, but other validators would reject the certificate.
+    /// A signature plus a point outside the G2 subgroup must be rejected. It passes the pairing check, but other
+    /// validators would refuse a certificate that includes it.
     #[test]
     fn a_signature_with_something_from_outside_the_group_is_none() {
         let stray = stray();

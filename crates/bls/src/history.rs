@@ -100,8 +100,8 @@ impl VoteHistory {
         Ok(history)
     }
 
-    /// Checks that each vote in the file's summary lists is also in `votes`, since it would otherwise be lost. The
-    /// Alpenglow genesis block counts as notarized without a vote.
+    /// Checks that the votes in a vote history file's per-type lists are in its full list too, because only the full
+    /// list is kept. The Alpenglow genesis block counts as notarized without a vote.
     fn check(
         &self,
         first_votes: &BTreeSet<Slot>,
@@ -228,7 +228,7 @@ impl Writer {
 /// The size of the file's version, signature and length fields.
 const HEADER_BYTES: usize = 4 + 64 + 8;
 const CURRENT: u32 = 0;
-/// The shred version of stored votes, which are signed again when resent (agave-votor 4.4.0 vote_history.rs).
+/// The placeholder shred version in a vote history file. agave signs a vote anew to resend it (vote_history.rs).
 const NO_SHRED_VERSION: u16 = 0;
 
 #[cfg(test)]
@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(VoteHistory::read(&foreign, &identity().pubkey()), Err(expected));
     }
 
-    /// `testdata/README.md` says how agave's vote history file was made.
+    /// Parses and re-encodes a vote history file that agave wrote. `testdata/README.md` says how it was made.
     #[test]
     fn what_agave_has_written_is_read_and_is_the_same_when_we_write_it() {
         let identity = Pubkey::from_str_const("F2Jtfof8NKpJ4cpABvxorMpRTktqBpeFi1GCXySuWZ7M");

@@ -44,12 +44,12 @@ pub enum Vote {
     Skip {
         slot: Slot,
     },
-    /// A vote that lets leaders build on this block, cast after a different first vote in the slot.
+    /// A vote to let leaders build on this block, from a validator that first voted to skip or for another block.
     NotarizeFallback {
         slot: Slot,
         block: BlockId,
     },
-    /// A vote that lets leaders skip this slot, cast after a Notarize vote in it.
+    /// A vote to let leaders skip this slot, from a validator that first voted to notarize a block in it.
     SkipFallback {
         slot: Slot,
     },

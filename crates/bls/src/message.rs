@@ -8,7 +8,7 @@ use {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[doc(alias = "ConsensusMessage")]
 pub enum Message {
-    /// A signed vote. It does not name the voter, which is the peer of the connection that it arrives on.
+    /// A signed vote. It has no voter field, because the voter is the authenticated peer of the connection.
     Vote {
         vote: Vote,
         signature: [u8; 192],
@@ -171,7 +171,7 @@ mod tests {
         ]
     }
 
-    /// `testdata/README.md` says how agave's messages were recorded.
+    /// Votes and certificates must serialize to the bytes that were recorded from agave (`testdata/README.md`).
     #[test]
     fn messages_have_the_bytes_of_agave() {
         let text = include_str!("../testdata/messages.txt");

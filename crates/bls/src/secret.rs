@@ -36,7 +36,7 @@ impl BlsSecretKey {
         self.sign_hashed(&HashedVote::new(vote, shred_version))
     }
 
-    /// Signs a vote whose hash has been computed before.
+    /// Signs a vote that `HashedVote::new` has already hashed to a curve point.
     pub fn sign_hashed(&self, hashed: &HashedVote) -> [u8; 192] {
         let (mut point, mut signature) = (blst_p2::default(), [0; 192]);
         // SAFETY: the pointers are to live values of the types that blst expects, and `signature` has the 192 bytes of

@@ -44,7 +44,7 @@ impl AggregateSignature {
     }
 }
 
-/// Encodes a certificate's signer bitmap from the ranks that cast the vote and its fallback. No rank may be in both.
+/// Encodes a certificate's signer bitmap from the disjoint ranks of those who cast the main and the fallback vote.
 pub fn bitmap(ranks: &[usize], fallback: &[usize]) -> Vec<u8> {
     let bits = ranks.iter().chain(fallback).max().map_or(0, |last| last + 1);
     let (form, ranks_a_byte) = if fallback.is_empty() { (0, 8) } else { (1, 5) };

@@ -54,11 +54,11 @@ pub enum DownloadError {
 pub struct DownloadedFile {
     /// The temporary path of the file. The caller moves it to its final name.
     pub path: PathBuf,
-    /// Whether the download was resumed, in which case the pieces may come from different files.
+    /// Whether the download was resumed, so that the file may mix bytes from servers whose copies differ.
     pub is_resumed: bool,
 }
 
-/// Downloads the file for `target` into a partial file beside it, resuming an earlier download if allowed.
+/// Downloads into a partial file next to the final path `target`, and resumes an earlier download if allowed.
 pub async fn get(download: &Download<'_>, target: &Path) -> Result<DownloadedFile, DownloadError> {
     let Download { from, name, may_resume, .. } = *download;
     let write = |source| DownloadError::Write { name: name.to_owned(), source };

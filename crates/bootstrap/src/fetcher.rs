@@ -55,7 +55,7 @@ impl<'a> Fetcher<'a> {
         Self { network, listening, rules, observer, runtime, listed, logged_at, failures: BTreeMap::new() }
     }
 
-    /// Downloads the genesis into `folder`. It fails early if the whole cluster has another genesis than `expected`.
+    /// Downloads the genesis into `folder`. Gives up early if all servers have a genesis other than `expected`.
     pub fn fetch_genesis(&mut self, folder: &Path, expected: Option<Hash>) -> Result<(), Failure> {
         let (began, mut backoff, mut is_wrong) = (Instant::now(), Backoff::default(), false);
         let mut batches: Vec<Vec<Source>> = self.own_sources().map(|source| vec![source]).collect();
@@ -201,8 +201,8 @@ impl<'a> Fetcher<'a> {
         })
     }
 
-    /// Probes all servers in parallel for the requested file names, and stops soon after the first success. Returns the
-    /// keys of the successful requests with the name found, fastest first, and the keys of the failed ones.
+    /// Asks all servers in parallel whether they have one of the named files, and stops soon after one does. `K` labels
+    /// a request. Returns the successful labels with the file name found, fastest first, and the failed labels.
     fn probe_all<K: Send + 'static>(&mut self, requests: Vec<(K, Source, Vec<String>)>) -> (Vec<(K, String)>, Vec<K>) {
         let mut probes = JoinSet::new();
         for (key, source, names) in requests {
@@ -229,7 +229,7 @@ impl<'a> Fetcher<'a> {
         (answered, failed)
     }
 
-    /// Returns the snapshots known from gossip, and over HTTP from the failover peer, `--snapshot-url` and `nodes`.
+    /// Collects the available snapshots from gossip, and by asking the failover peer, `--snapshot-url` and `nodes`.
     fn table(&mut self, nodes: &[Source]) -> Result<Table, Failure> {
         if Instant::now() >= self.listed.1 {
             // Gossip is heard meanwhile.
@@ -289,7 +289,7 @@ impl<'a> Fetcher<'a> {
     }
 }
 
-/// Asks a server for its newest archives. Only the file name of a redirect is used, so it never leads to another host.
+/// Asks a server for its newest snapshots. It reads their file names from redirects, which it never follows.
 async fn list(server: &Server, source: Source) -> Result<Peer, String> {
     let mut names = Vec::new();
     for path in ["snapshot.tar.bz2", "incremental-snapshot.tar.bz2"] {
@@ -320,9 +320,10 @@ fn place(whole: &Path, target: &Path) -> io::Result<()> {
 }
 
 pub const PROBE_TIME_MAX: Duration = Duration::from_secs(2);
-/// The request timeout for the failover peer and `--snapshot-url`. It is long, for TLS and for lack of alternatives.
+/// The timeout for asking the failover peer or a `--snapshot-url` server about snapshots. It is longer than for cluster
+/// nodes, because these servers may need a TLS handshake and have few substitutes.
 const OWN_TIME_MAX: Duration = Duration::from_secs(10);
-/// The time to wait for more probe replies after the first, in case a slower server has a newer archive.
+/// How long to wait for other snapshot servers after the first has answered, in case one has a newer archive.
 const GRACE: Duration = Duration::from_millis(300);
 const LIST_EVERY: Duration = Duration::from_secs(3);
 const LOG_EVERY: Duration = Duration::from_secs(10);

@@ -64,8 +64,8 @@ impl GossipSpy {
         with_listener(&self.listener, network, |it| Ok(it.table.lock().unwrap_or_else(PoisonError::into_inner).clone()))
     }
 
-    /// Joins Turbine as an unstaked node after a short delay, and spools shreds to a file in `folder`, so that they
-    /// need no repair after a long snapshot load. This is optional, so a failure is only logged.
+    /// Saves shreds to a file in `folder` while the snapshot loads, so that they need no repair afterwards. For that,
+    /// it joins Turbine as an unstaked node after a short delay. A failure is only logged, because repair still works.
     pub fn collect_shreds(&self, network: Network, folder: &Path) {
         let ((running, finished), listener, folder) = (mpsc::channel(), self.listener.clone(), folder.to_owned());
         let collect = move || {
@@ -121,7 +121,7 @@ impl Listener {
         Self::spawn(Gossip::new(config, contact, random_seed()), key, socket, Vec::new())
     }
 
-    /// Binds and announces a TVU socket. Peers may also still send shreds for the node's identity to that port.
+    /// Binds a TVU socket and announces it in gossip, so that the node receives shreds while its snapshot loads.
     fn join_turbine(&self, network: &Network) -> Result<UdpSocket, Failure> {
         let ((socket, port), mut contact) = (bind(network, network.ports.clone())?, Box::new(self.contact.clone()));
         let ip = contact.gossip().map_or(network.bind, |gossip| gossip.ip());
@@ -226,5 +226,5 @@ impl tandem_gossip::Signer for TemporaryKey {
 
 const READ_STEP: Duration = Duration::from_millis(10);
 pub const COPY_EVERY: Duration = Duration::from_millis(250);
-/// The delay before joining Turbine. After a shorter snapshot load, repair is faster than advertising a TVU socket.
+/// How long a snapshot must load before the node collects shreds from Turbine. For a shorter gap, repair is faster.
 const COLLECT_AFTER: Duration = Duration::from_secs(3);

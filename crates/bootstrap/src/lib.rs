@@ -53,9 +53,10 @@ pub struct FetchOptions {
     pub known_validators: Vec<Pubkey>,
     /// Whether only known validators may serve the snapshot.
     pub only_known: bool,
-    /// The number of slots by which the local state may be behind the cluster's newest snapshot.
+    /// The most slots that the node may be behind the cluster's newest snapshot and still start without a download.
     pub local_age_max: u64,
-    /// The bytes per second below which a download switches servers. After `aborts_max` switches, an eighth suffices.
+    /// The speed in bytes per second below which a snapshot download is aborted to try another server. After
+    /// `aborts_max` aborts, the threshold drops to an eighth of this.
     pub speed_min: u64,
     pub aborts_max: u32,
     /// The `--snapshot-url` servers, which are tried before the nodes of the cluster.
@@ -79,14 +80,14 @@ pub struct Network {
     pub shred_version: Option<u16>,
 }
 
-/// The node's folders and stored state, and its requirements for a download.
+/// The starting node's folders, blockstore and root, from which bootstrap decides what it must download.
 pub struct LocalNode<'a> {
     /// The ledger folder, which also holds the genesis.
     pub folder: &'a Path,
     pub ledger: &'a BlockstoreReader,
     /// The folder of the snapshot archives, or `None` if the node must not start from one.
     pub snapshots: Option<&'a Path>,
-    /// The root slot that the previous run stored, and its age.
+    /// The root slot that the node stored before it last stopped, and the age of that slot's block.
     pub kept: Option<(Slot, Duration)>,
     /// The genesis hash that the operator expects.
     pub genesis_hash: Option<Hash>,
@@ -99,13 +100,13 @@ pub struct LocalNode<'a> {
 /// The kinds of snapshot archive that a node can use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ArchiveNeed {
-    /// Any snapshot helps, even an incremental archive alone if its base is not later than the node's root.
+    /// The node can use a full snapshot, or only an incremental one whose base slot is at or below its stored root.
     Anything,
-    /// The node has just loaded a snapshot, and wants an incremental archive on top of it or nothing.
+    /// The node has just loaded a snapshot, so it downloads at most an incremental snapshot on top of that.
     Increment,
     /// The node needs a full snapshot, because it cannot apply an incremental one to its accounts.
     Full,
-    /// The node is running and cannot get past `slot`, so any later snapshot is of use.
+    /// The running node cannot replay past `slot`, so it accepts any snapshot of a later slot.
     NewerThan { slot: Slot, may_use_root: bool },
 }
 
@@ -177,5 +178,5 @@ fn local_state(here: &LocalNode<'_>, folder: &Path, rules: &FetchOptions) -> Res
     }))
 }
 
-/// The slot time that converts the local state's age to slots. No cluster is faster, so it never underestimates.
+/// The shortest slot time of any cluster, so that the stored root's age in slots is never underestimated.
 const SLOT: Duration = Duration::from_millis(200);

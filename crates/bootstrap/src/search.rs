@@ -1,7 +1,7 @@
-//! Decides which archives to download, from whom, and when to stop. It does no I/O, and the time is an argument.
+//! Decides which snapshot archives to download, from whom, and when to stop. It does no I/O and reads no clock.
 //!
-//! The incremental archive is chosen only when the full one is here. On mainnet a full archive takes a quarter of an
-//! hour, and a node keeps an incremental one for less than three minutes.
+//! The incremental snapshot is chosen only after the full one is downloaded. On mainnet that takes 15 minutes, and
+//! servers delete an incremental snapshot within three, so one that was chosen earlier would be gone.
 
 #[cfg(test)]
 mod tests;
@@ -35,7 +35,7 @@ pub struct LocalState {
     pub is_stuck: bool,
     /// The slot of a cluster restart whose snapshot the node lacks.
     pub restart_slot: Option<Slot>,
-    /// Whether this is a public cluster, which no node could catch up with from the genesis.
+    /// Whether this is mainnet, testnet or devnet, where a snapshot is needed because replay from genesis is too slow.
     pub is_public: bool,
 }
 
@@ -64,17 +64,17 @@ pub struct Offer {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NextStep {
-    /// Probe these offers at once, and download the newest one that answers, from the nearest server.
+    /// Contact these snapshot servers in parallel, and download the newest available archive from the nearest one.
     Try {
         offers: Vec<Offer>,
         speed_min: u64,
     },
     Wait(&'static str),
-    /// The node can start. `behind` is its distance in slots from the newest snapshot, if that exceeds the limit.
+    /// The node can start. `behind` is how many slots it lags the newest snapshot, if more than `local_age_max`.
     Start {
         behind: Option<u64>,
     },
-    /// The search has failed for this reason, and the node has no state to start from.
+    /// No snapshot could be downloaded, for this reason, and the node has no local root or snapshot to start from.
     GiveUp(&'static str),
 }
 
@@ -158,7 +158,7 @@ impl<'a> Search<'a> {
             .unwrap_or(NextStep::Wait(what))
     }
 
-    /// Records the end of a probe or of a download.
+    /// Records the result of contacting a snapshot server or downloading from it. A failed server is retried later.
     pub fn record(&mut self, now: Duration, Offer { source, archive }: Offer, outcome: Outcome) {
         let (Outcome::Failed { bytes } | Outcome::Slow { bytes }) = outcome else {
             (self.progress_at, self.begun) = (now, None);
@@ -188,8 +188,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns the slot of the cluster's newest snapshot: the highest of a credible server, or the median of all peers,
-    /// which a few liars cannot move. A server that has failed counts only towards the median.
+    /// Estimates the slot of the cluster's newest snapshot. It is the highest that a trusted server announces, or the
+    /// median of all peers if that is higher. A few lying peers cannot move the median.
     fn newest_slot(&self, table: &Table) -> Option<Slot> {
         let mut slots: Vec<Slot> = table.peers.iter().filter_map(Peer::slot).collect();
         slots.sort_unstable();
@@ -238,7 +238,7 @@ impl<'a> Search<'a> {
         table.peers.iter().filter_map(offer).collect()
     }
 
-    /// Returns the offers of full archives that reach slot `from`, alone or with any peer's incremental archive.
+    /// Returns the downloadable full snapshots that get the node to slot `from`, alone or with an incremental one.
     fn full_offers(&self, table: &Table, from: Slot) -> Vec<Offer> {
         let mut reach = BTreeMap::<Snapshot, Slot>::new();
         for (full, slot) in table.peers.iter().filter_map(|peer| peer.full.zip(peer.slot())) {
@@ -251,7 +251,7 @@ impl<'a> Search<'a> {
         table.peers.iter().filter_map(offer).collect()
     }
 
-    /// Picks the next snapshot offers to probe. The failover peer and each `--snapshot-url` are tried alone.
+    /// Picks the snapshot servers to try next: several cluster nodes, or the failover peer, or one `--snapshot-url`.
     fn choose(&self, now: Duration, table: &Table, mut offers: Vec<Offer>) -> Option<NextStep> {
         // In a large cluster, more offers arrive during the download.
         let has_others = offers.len() > 1 || table.peers.len() >= LARGE_CLUSTER;
@@ -288,13 +288,14 @@ const NO_KNOWN: &str = "waiting for a recent snapshot that a known validator ann
 const FULL_DOWNLOADS_MAX: u32 = 2;
 /// The time to search for an incremental archive before the node starts without one or tries a full archive.
 const INCREMENT_TIMEOUT: Duration = Duration::from_secs(20);
-/// The most slots that a local archive can plausibly be ahead of the cluster: two of agave's full snapshot intervals.
+/// A local snapshot more slots than this ahead of the cluster is ignored. It is twice agave's full snapshot interval.
 const AHEAD_MAX: Slot = 400_000;
-/// The extra server switches, beyond the operator's limit, for servers that are eight times too slow.
+/// How many more slow snapshot downloads may be aborted once the operator's `aborts_max` is used up. These extra aborts
+/// apply only to servers that deliver less than an eighth of the configured minimum speed.
 const EXTRA_SWITCHES_MAX: u32 = 32;
 const LARGE_CLUSTER: usize = 8;
 const TRUSTED_MAX: usize = 4_096;
-/// The fewest new bytes for which a failed download still counts as progress.
+/// The fewest new bytes that a failed snapshot download must have fetched to reset the search's timeout.
 const GAIN_MIN: u64 = 1 << 20;
 /// The download speed in bytes per second below which a server counts as stalled.
 pub const SPEED_MIN: u64 = 1_000;

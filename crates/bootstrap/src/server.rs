@@ -15,7 +15,7 @@ use {
 
 #[derive(Clone, Debug)]
 pub enum Server {
-    /// The other machine of the failover pair. TLS authenticates it, so no other node has to announce its snapshot.
+    /// The other machine of the failover pair. TLS authenticates it, so its snapshots need no known validator's hash.
     Pair(SocketAddr, Arc<ClientConfig>),
     Url(SnapshotUrl),
     /// The JSON-RPC port of a node of the cluster.

@@ -16,7 +16,7 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// Stores what `socket` receives in a file in `folder`, until `resumes` is false or a write fails.
+    /// Writes the packets from `socket` to a file in `folder`, for as long as `resumes()` is true and writes succeed.
     pub(crate) fn fill(folder: &Path, socket: &UdpSocket, resumes: impl Fn() -> bool) -> io::Result<Self> {
         let mut spool = Self::create(folder, BYTES_MAX.min(disk_space(folder)?.free_bytes / FREE_SPACE_SHARE))?;
         socket.set_read_timeout(Some(Duration::from_millis(20)))?;

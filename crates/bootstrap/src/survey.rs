@@ -29,7 +29,7 @@ pub struct Survey {
     pub snapshot_bytes: Option<u64>,
 }
 
-/// Listens to gossip until a snapshot is on offer or clearly none is, and for `timeout` at most.
+/// Listens to gossip until a node offers a snapshot, all nodes have been seen without one, or `timeout` passes.
 pub fn survey(
     network: &Network,
     rules: &FetchOptions,
@@ -54,7 +54,7 @@ pub fn survey(
     })
 }
 
-/// Returns the size of the offered full archive, plus that of the server's incremental one if it still has it.
+/// Returns the bytes of a server's full snapshot, plus those of its incremental snapshot if that still exists.
 fn size_of_offer(offer: &Offer, table: &Table, runtime: &Runtime) -> Option<u64> {
     let server = Server::Node(address(offer.source)?);
     let size = |archive: Archive| runtime.block_on(probe(&server, archive.names().to_vec(), PROBE_TIME_MAX)).ok()?.1;

@@ -50,7 +50,7 @@ pub struct GossipProgress {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Archive {
     pub snapshot: Snapshot,
-    /// The slot of the full snapshot under an incremental one.
+    /// The base slot of an incremental snapshot, or `None` for a full snapshot.
     pub base: Option<Slot>,
 }
 
@@ -100,7 +100,7 @@ impl Backoff {
         *failures += 1;
     }
 
-    /// Forgets the failures of a server that has delivered something.
+    /// Resets the retry delay of a snapshot server after a download from it has made progress.
     pub fn clear_failures(&mut self, source: Source) {
         self.0.remove(&source);
     }
@@ -110,7 +110,7 @@ impl Backoff {
         self.0.get(&source).map_or(0, |(failures, _)| *failures)
     }
 
-    /// Returns true if the server may be asked at the time `now`.
+    /// Returns whether a snapshot server has no retry delay from an earlier failure left at `now`.
     pub fn is_due(&self, now: Duration, source: Source) -> bool {
         self.0.get(&source).is_none_or(|(_, until)| now >= *until)
     }

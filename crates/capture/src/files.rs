@@ -1,4 +1,4 @@
-//! Reads the files of a capture: the genesis, the shreds and agave's log of frozen banks.
+//! Reads a ledger that was captured from agave for tests: its genesis, its shreds and agave's log of frozen banks.
 
 use {
     crate::{CaptureError, TempBlockstore},

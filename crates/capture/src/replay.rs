@@ -17,7 +17,7 @@ use {
 /// The options for replaying a captured agave ledger. They must not affect the resulting banks.
 #[derive(Clone, Copy)]
 pub struct ReplayOptions {
-    /// The distance in slots at which the root follows replay, along the fork that agave rooted.
+    /// How many slots the root stays behind the last replayed slot. Only slots that agave rooted become roots.
     pub root_lag: u64,
     pub verify: VerifyMode,
     pub in_parallel: bool,

@@ -1,4 +1,4 @@
-//! Reads `shreds.bin.zst`, which has a capture's shreds in their wire format.
+//! Reads `shreds.bin.zst`, which has the shreds of a ledger captured from agave, in their wire format.
 
 use {
     crate::CaptureError,
@@ -13,7 +13,7 @@ use {
     tempfile::TempDir,
 };
 
-/// A temporary blockstore with the shreds of a capture. Dropping it removes its folder.
+/// A temporary blockstore with the shreds of a ledger captured from agave. Dropping it removes its folder.
 pub struct TempBlockstore {
     pub ledger: BlockstoreReader,
     _writer: Blockstore,
@@ -84,8 +84,8 @@ fn insert(ledger: &mut Blockstore, batch: &mut Vec<Shred>) -> Result<(), Capture
     }
 }
 
-/// An upper bound for a shred's size, which limits the allocation for a corrupt length.
+/// The largest shred length that is accepted from the file, so that a corrupt length cannot cause a huge allocation.
 const RECORD_BYTES_MAX: u32 = 1_280;
 const BATCH_SHREDS: usize = 1_024;
-/// The window of `zstd --long=27`. A stream that needs a larger one is refused.
+/// The base-2 logarithm of the largest zstd window that the shred file may use (128 MiB, as with `zstd --long=27`).
 const WINDOW_LOG_MAX: u32 = 27;

@@ -1,5 +1,5 @@
-//! Measures the transaction history on disk, with blocks as busy as those of a public cluster. Usage: `cargo run
-//! --release -p tandem-chain --example history -- [blocks] [transactions a block]`.
+//! Benchmarks the on-disk transaction history, using blocks with as many transactions as a public cluster's. Usage:
+//! `cargo run --release -p tandem-chain --example history -- [blocks] [transactions a block]`.
 
 use {
     solana_message::{

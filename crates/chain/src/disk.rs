@@ -67,7 +67,7 @@ pub struct DiskHistory {
 }
 
 struct State {
-    /// The index files, oldest first.
+    /// The files that index the transaction history by slot, signature and address, oldest first.
     runs: Arc<Vec<Run>>,
     tail: MemoryRun,
     /// The slot below which all blocks count as purged.
@@ -138,7 +138,7 @@ impl DiskHistory {
         found.find(|found| found.record.info.signature == *signature)
     }
 
-    /// Returns at most `limit` transactions that mention `address`, newest first. `range` is of (slot, index in block).
+    /// Returns up to `limit` transactions that use `address`, newest first, between two (slot, index in block) bounds.
     pub fn of_address(&self, address: &Pubkey, range: Range<(Slot, usize)>, limit: usize) -> Vec<LocatedTransaction> {
         let key = key(address.as_ref());
         // A merged file may list many purged blocks, which would each be looked for in vain.
@@ -163,7 +163,7 @@ impl DiskHistory {
         found
     }
 
-    /// Looks up a range of index entries on disk and in memory. Retries if a merge has replaced index files meanwhile.
+    /// Searches the history's index files and in-memory index. It retries if the files were merged during the search.
     fn pairs(&self, table: Table, range: Range<Pair>, limit: usize, from: End) -> Vec<Pair> {
         loop {
             let (runs, tail) = {
@@ -263,5 +263,5 @@ const SAMPLES: &str = "samples";
 const FROZEN: &str = "frozen";
 const FINAL: &str = "final";
 const SLOTS_A_FOLDER: u64 = 1_000;
-/// The most index entries with the same signature prefix that a lookup examines.
+/// The most transactions that a signature lookup reads. Several can match, because the index keeps only 8 bytes.
 const PREFIX_MATCHES_MAX: usize = 8;

@@ -54,7 +54,7 @@ impl History {
         Self { bytes_max, disk: None, inner: RwLock::default() }
     }
 
-    /// Returns a history for a node that starts at `root`. It adds the genesis block itself, which replay never does.
+    /// Creates the transaction history of a node that starts at `root`. At slot 0 it includes the genesis block.
     pub fn since(root: &Bank, bytes_max: usize, disk: Option<Arc<DiskHistory>>) -> Self {
         let history = Self { disk, ..Self::new(bytes_max) };
         history.write().sampler = Sampler::after(history.disk.as_ref().map(|disk| disk.samples()).unwrap_or_default());
@@ -79,7 +79,7 @@ impl History {
         }
     }
 
-    /// Evicts old blocks beyond the memory limit. This takes milliseconds, so call it after notifying subscribers.
+    /// Evicts old blocks that exceed the memory limit. It takes milliseconds, so send RPC notifications first.
     pub fn make_room(&self) {
         // The evicted blocks are freed after the lock is released.
         let mut gone = Vec::new();
@@ -195,7 +195,7 @@ impl History {
         recent.and_then(|(block, index)| block.found(index)).or_else(|| self.disk.as_ref()?.transaction(signature))
     }
 
-    /// Returns at most `limit` in-memory blocks up to `highest`, newest first. The copy keeps readers off the lock.
+    /// Returns at most `limit` of the blocks in memory, up to slot `highest` and newest first.
     pub fn newest(&self, highest: Slot, limit: usize) -> Vec<Arc<BlockRecord>> {
         self.read().blocks.range(..=highest).rev().take(limit).map(|(_, block)| block.clone()).collect()
     }
@@ -205,7 +205,7 @@ impl History {
         self.read().prices.range(..=highest).rev().map(|(slot, prices)| (*slot, prices.clone())).collect()
     }
 
-    /// Returns transactions on disk that mention `address`, newest first. `range` is of (slot, index in block).
+    /// Returns the transactions on disk that use `address`, newest first, between two (slot, index in block) bounds.
     pub fn stored_for_address(
         &self,
         address: &Pubkey,
@@ -226,7 +226,7 @@ impl History {
         inner.unwritten.first().and_then(|slot| inner.blocks.get(slot)).cloned()
     }
 
-    /// Notes that `block` is on disk, unless another version of its slot has replaced it meanwhile.
+    /// Records that `block` is written to disk, unless another block of the same slot has replaced it in memory.
     pub fn written(&self, block: &Arc<BlockRecord>) {
         let mut inner = self.write();
         if inner.blocks.get(&block.slot).is_some_and(|now| Arc::ptr_eq(now, block)) {
@@ -240,7 +240,7 @@ impl History {
         inner.next_to_finalize.first().and_then(|slot| inner.blocks.get(slot)).cloned()
     }
 
-    /// Syncs the finalized blocks up to `slot` that have been written to disk. Returns whether that was all of them.
+    /// Fsyncs the files of finalized blocks up to `slot`. Returns false if some of those blocks are not written yet.
     pub fn sync(&self, slot: Slot) -> Result<bool, tandem_env::DiskError> {
         let Some(disk) = &self.disk else { return Ok(true) };
         let missing = self.read().next_to_finalize.first().copied().filter(|missing| *missing <= slot);
@@ -307,9 +307,9 @@ impl Inner {
 
 /// The most rooted slots kept in memory, which is over four days of 400 ms slots.
 const ROOTED_MAX: usize = 1_000_000;
-/// The factor by which blocks that wait for the disk may exceed the memory limit.
+/// Blocks that are not yet written to disk may take this many times the history's memory limit before any is dropped.
 const UNFILED_MAX: usize = 4;
-/// The most blocks whose prioritization fees are kept. Clients get 150, and the others may be dead or unconfirmed.
+/// The most blocks whose prioritization fees are kept. RPC returns 150, and the margin is for dead or unconfirmed ones.
 const PRICED_MAX: usize = 256;
-/// The divisor that gives the prioritization fee cache's own memory limit from the memory limit for blocks.
+/// The prioritization fee cache may use the history's memory limit for blocks divided by this number.
 const PRICES_SHARE: usize = 2;

@@ -1,5 +1,5 @@
-//! Publishes the chain to its readers: the bank of each commitment level, chain events, and the transaction history.
-//! Published values are immutable, and a single writer replaces them.
+//! Gives readers such as RPC the bank of each commitment level, slot events, and the transaction history. Published
+//! values are immutable, and a single writer replaces them.
 //!
 //! Read `view.rs` first. `history.rs` keeps the newest blocks in memory, and `disk.rs` stores the finalized ones.
 

@@ -1,4 +1,5 @@
-//! A block's lowest compute unit prices in micro-lamports, which outlive it (agave's prioritization_fee_cache.rs).
+//! Keeps each block's lowest compute unit prices, in micro-lamports, for `getRecentPrioritizationFees`, even after the
+//! block has left memory (agave's prioritization_fee_cache.rs).
 
 use {
     crate::record::{BlockRecord, TransactionRecord},
@@ -32,7 +33,7 @@ impl PrioritizationFeeCache {
         Some(Self { lowest, by_account })
     }
 
-    /// Returns the highest of the block's lowest price and the lowest prices paid to write each of `accounts`.
+    /// Returns this block's minimum fee for writing all `accounts`: the highest of its overall and per-account minima.
     pub fn price_to_write(&self, accounts: &[Pubkey]) -> u64 {
         let place = |account| self.by_account.binary_search_by_key(&account, |(key, _)| key).ok();
         accounts.iter().filter_map(place).map(|place| self.by_account[place].1).fold(self.lowest, u64::max)

@@ -20,7 +20,7 @@ pub struct TransactionRecord {
 
 #[derive(Clone, Debug)]
 enum TransactionBody {
-    /// The bank's sanitized transaction, which is converted only when a client requests it.
+    /// The transaction as the bank executed it. It becomes a `VersionedTransaction` only when an RPC client asks.
     Executed(SanitizedTransaction),
     Stored {
         transaction: VersionedTransaction,
@@ -118,7 +118,7 @@ pub struct BlockRecord {
 }
 
 impl BlockRecord {
-    /// Returns the record of a frozen bank, which must not be rooted yet.
+    /// Builds the history entry of a frozen bank. It must not be rooted yet, because its parent's blockhash is needed.
     pub fn new(bank: &Bank, transactions: Vec<TransactionRecord>) -> Self {
         Self {
             slot: bank.slot(),

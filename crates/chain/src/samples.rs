@@ -18,7 +18,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Formats the sample as a line of the history's `samples` file.
+    /// Formats the performance sample as one line of the `samples` file in the transaction history's folder.
     pub(crate) fn line(&self) -> String {
         let Self { slot, slots, transactions, non_votes, seconds } = self;
         format!("{slot} {slots} {transactions} {non_votes} {seconds}\n")
@@ -57,7 +57,7 @@ struct OpenSample {
 }
 
 impl Sampler {
-    /// Returns a sampler that continues after the finished samples `done`.
+    /// Creates a performance sampler that starts with the samples `done`, which were saved before a restart.
     pub fn after(done: Vec<Sample>) -> Self {
         Self { done, current: None }
     }
@@ -94,7 +94,7 @@ impl Sampler {
     }
 }
 
-/// The length of a sample (solana-core-4.4.0 sample_performance_service.rs: SAMPLE_INTERVAL).
+/// The seconds that one performance sample covers (solana-core-4.4.0 sample_performance_service.rs: SAMPLE_INTERVAL).
 const SAMPLE_SECONDS: i64 = 60;
-/// The most samples that are kept (solana-rpc-4.4.0 rpc.rs: PERFORMANCE_SAMPLES_LIMIT).
+/// The most performance samples that are kept (solana-rpc-4.4.0 rpc.rs: PERFORMANCE_SAMPLES_LIMIT).
 pub const SAMPLES_MAX: usize = 720;

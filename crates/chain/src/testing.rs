@@ -1,4 +1,4 @@
-//! Blocks for tests.
+//! Builds fake blocks for tests of the transaction history.
 
 use {
     crate::record::{BlockRecord, TransactionRecord},
@@ -11,7 +11,7 @@ use {
 /// The program address that every test transaction mentions.
 pub const PROGRAM: Pubkey = Pubkey::new_from_array([200; 32]);
 
-/// Returns a block with a transaction for each of `bytes`, whose signature and payer repeat that byte.
+/// Returns a test block with one transaction per byte of `bytes`. That byte fills its signature and fee payer.
 pub fn block(slot: Slot, bytes: &[u8]) -> BlockRecord {
     let transaction = |byte: &u8| {
         let message = Message {

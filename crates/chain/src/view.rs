@@ -7,7 +7,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature, Slot, UnixTimestamp},
 };
 
-/// The newest bank of each commitment level. Each field is the bank of the field above, or an ancestor of it.
+/// The newest bank of each commitment level. The finalized, confirmed and processed banks are all on one fork.
 #[derive(Clone)]
 #[doc(alias("BlockCommitmentCache", "OptimisticallyConfirmedBank"))]
 pub struct ChainView {
@@ -30,7 +30,7 @@ impl ChainView {
     }
 }
 
-/// A change of the chain, for subscribers. They read `History` and `ChainView`, so the sender must update those first.
+/// An event for RPC subscriptions. Update `History` and `ChainView` before sending it, because its receivers read them.
 #[derive(Clone, Debug)]
 pub enum ChainEvent {
     /// The first shred of a slot came from the cluster.

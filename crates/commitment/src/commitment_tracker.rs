@@ -1,8 +1,8 @@
 //! Commitment under Alpenglow. Certificates determine the root and the tip, and a block is confirmed once finalized.
 //!
 //! ```text
-//!   root 7 - 8 - 9          ParentReady(12, 7): the window of 8 was skipped, so 12 is the tip once it is frozen
-//!         `- 12             40 came before its window began, so any other fork is preferred
+//!   root 7 - 8 - 9          After ParentReady(12, 7), slots 8 to 11 are skipped, so 12 is the tip once it is frozen.
+//!         `- 12             Block 40 arrived before its leader window began, so any other fork is preferred.
 //!         `- 40
 //! ```
 
@@ -19,7 +19,7 @@ use {
 pub enum Event {
     /// Replay has frozen a block. `finalizes` is the slot of the finalization certificate in its footer.
     Frozen { block: Block, parent: Block, finalizes: Option<Slot> },
-    /// This slot's block and its descendants were purged, because the cluster agreed on another version.
+    /// This slot's block and its descendants were purged, because the cluster chose another block for the slot.
     Purged(Slot),
     /// A certificate has finalized this block, which may not be replayed yet.
     Final(Block),
@@ -44,7 +44,7 @@ pub struct CommitmentTracker {
     blocks: BTreeMap<Block, Node>,
     /// The newest finalized block that replay has not frozen yet.
     awaited: Option<Block>,
-    /// The first slot of the newest leader window that has had ParentReady, and its ready parents.
+    /// The slot of the newest ParentReady event, which starts a leader window, and the blocks that it may build on.
     ready: (Slot, BTreeSet<Block>),
 }
 
@@ -95,7 +95,7 @@ impl CommitmentTracker {
         }
     }
 
-    /// Removes all versions of the slot with their descendants, but never the root.
+    /// Removes all blocks of `slot` and their descendants from the fork tree, except for the root.
     fn handle_purged(&mut self, slot: Slot) {
         let versions = self.blocks.iter().filter(|(block, _)| block.slot == slot);
         let versions: Vec<_> = versions.filter_map(|(block, node)| Some((*block, node.parent?))).collect();
@@ -112,14 +112,14 @@ impl CommitmentTracker {
         self.root = root;
     }
 
-    /// Returns the tip of the fork that grows from the newest ParentReady blocks, or from the root if none is frozen.
+    /// Returns the best fork's tip. It descends from a frozen parent of the newest ParentReady, or else from the root.
     fn find_tip(&self) -> Block {
         let parents = self.ready.1.iter().filter(|parent| self.blocks.contains_key(parent));
         parents.map(|parent| self.end_of_line(*parent)).max().unwrap_or_else(|| self.end_of_line(self.root))
     }
 
-    /// Walks from `from` to a leaf. At a fork it takes the newest child whose leader window has begun, since the older
-    /// ones were abandoned, or else the earliest child.
+    /// Follows the descendants of `from` to a fork's tip. Among siblings it takes the newest whose leader window has
+    /// begun, because that leader skipped the older ones. If no sibling's window has begun, it takes the oldest.
     fn end_of_line(&self, from: Block) -> Block {
         let last_begun = self.ready.0 | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         let next = |block: &Block| {
@@ -151,7 +151,7 @@ mod tests {
         tandem_types::{BlockId, Hash},
     };
 
-    /// Parses a block name, in which `5'` is a second version of slot 5.
+    /// Parses a block's name in a test script: `5` is the block of slot 5, and `5'` a duplicate block of that slot.
     fn block(name: &str) -> Block {
         let slot = name.trim_end_matches('\'').parse().expect("a slot");
         Block { slot, id: BlockId(Hash::new_from_array([u8::from(name.ends_with('\'')); 32])) }
@@ -204,7 +204,7 @@ mod tests {
         );
     }
 
-    /// A node that catches up or replays its ledger learns of finalization only from footers.
+    /// A footer's finalization certificate roots only an ancestor of its block. A node catching up has only footers.
     #[test]
     fn a_footer_makes_an_ancestor_the_root_and_nothing_beside_it() {
         check(

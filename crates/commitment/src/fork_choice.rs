@@ -1,5 +1,5 @@
-//! Fork choice and commitment under Tower BFT. Only votes that have landed in blocks weigh forks. Gossip votes count
-//! towards confirmation. The caller moves the root, because a voting node uses its tower's root.
+//! Fork choice and commitment under Tower BFT. A fork's weight counts only votes that landed in blocks, while
+//! confirmation counts gossip votes too. The caller sets the root, because a voting node must use its tower's root.
 
 mod confirm;
 mod forks;
@@ -37,7 +37,7 @@ pub struct Vote {
     pub node: Pubkey,
     pub stake: u64,
     pub newest: Option<Slot>,
-    /// The newest vote that a vote for this block would not expire (agave consensus.rs:collect_vote_lockouts).
+    /// The tower's newest vote whose lockout has not expired at this slot (agave consensus.rs:collect_vote_lockouts).
     pub live: Option<Slot>,
     pub root: Option<Slot>,
 }
@@ -47,7 +47,8 @@ pub struct Vote {
 pub enum Effect {
     /// More than 2/3 of the stake voted for exactly this block, and we have frozen it too.
     OptimisticallyConfirmed(BlockKey),
-    /// Over 52 % of the stake voted for this block, or landed votes for descendants. Other versions must be dumped.
+    /// Over 52 % of the stake voted for this block, counting landed votes for its descendants. Any other block of the
+    /// same slot must be dumped.
     DuplicateConfirmed(BlockKey),
     /// More than 2/3 of the stake has this slot or a later one as its root.
     SupermajorityRoot(Slot),
@@ -65,7 +66,7 @@ pub enum IgnoreReason {
     UnknownVoter,
     /// The vote is at or below the root, or more than `VOTE_DISTANCE_MAX` slots above it.
     VoteOutOfRange,
-    /// The voter has voted for another version of this slot, or the slot has too many versions.
+    /// The voter has already voted for another bank hash of this slot, or too many hashes are tracked for the slot.
     RivalVersion,
 }
 
@@ -76,7 +77,7 @@ pub struct ForkChoice<I> {
     forks: Forks<I>,
     voters: Voters,
     confirmations: Confirmations,
-    /// The unrooted slots with duplicate blocks, frozen or not. `agreed` has the duplicate-confirmed bank hashes.
+    /// The unrooted slots for which the leader is known to have produced several blocks, whether replayed or not.
     duplicates: BTreeSet<Slot>,
     agreed: BTreeMap<Slot, Hash>,
     confirmed: Option<BlockKey>,
@@ -84,7 +85,7 @@ pub struct ForkChoice<I> {
 }
 
 impl<I> ForkChoice<I> {
-    /// Starts the fork tree at `root`. `info` builds the caller's per-block data from the indexes of `root`'s voters.
+    /// Starts a fork tree at `root`. `info` gets the indexes of its voters, and returns custom data to attach to it.
     pub fn new(root: &BlockVotes, info: impl FnOnce(&[VoterIx]) -> I) -> Self {
         let mut voters = Voters::default();
         let (info, tally) = (info(&voters.learn(root)), Tally::new(root, &[]));
@@ -109,7 +110,7 @@ impl<I> ForkChoice<I> {
         &self.voters
     }
 
-    /// Returns the caller's data for a block in the fork tree.
+    /// Returns the custom data that was attached to a block when it was added to the fork tree.
     pub fn info_mut(&mut self, key: &BlockKey) -> Option<&mut I> {
         self.forks.info_mut(key)
     }
@@ -124,7 +125,8 @@ impl<I> ForkChoice<I> {
         self.majority_root
     }
 
-    /// Adds a frozen block after its parent and counts its votes. Returns false if it is ignored. See `new` for `info`.
+    /// Adds a frozen block to the fork tree, with the custom data that `info` returns, and counts the votes in it.
+    /// Returns false if the block is already known or has no valid parent in the tree.
     pub fn handle_frozen(
         &mut self,
         block: &BlockVotes,
@@ -186,7 +188,7 @@ impl<I> ForkChoice<I> {
         self.voters.forget(&self.forks.purge(slot));
     }
 
-    /// Counts a vote that has not landed. The caller has verified its signature and authorized voter.
+    /// Counts a vote that is not in a block yet. The caller has verified its signature and authorized voter.
     pub fn handle_vote(&mut self, account: &Pubkey, key: BlockKey, out: &mut Vec<Effect>) {
         let root = self.forks.root().slot;
         let Some(voter) = self.voters.get(account) else {
@@ -262,7 +264,7 @@ impl<I> ForkChoice<I> {
         }
     }
 
-    /// Marks a block as duplicate-confirmed, and the other versions of its slot as invalid.
+    /// Marks a block as duplicate-confirmed, and any other blocks of its slot as invalid for fork choice.
     pub fn mark_confirmed(&mut self, key: BlockKey, out: &mut Vec<Effect>) {
         let root = self.forks.root().slot;
         if key.slot <= root || key.slot > root.saturating_add(VOTE_DISTANCE_MAX) || self.agreed.contains_key(&key.slot)
@@ -283,5 +285,5 @@ pub fn on_path(path: &[BlockKey], slot: Slot) -> Option<BlockKey> {
     path.binary_search_by(|key| slot.cmp(&key.slot)).ok().map(|index| path[index])
 }
 
-/// The furthest that a vote may be from the root (cluster_info_vote_listener.rs:MAX_VOTE_SLOT_DISTANCE_FROM_ROOT).
+/// The most slots a vote may be ahead of the root (cluster_info_vote_listener.rs:MAX_VOTE_SLOT_DISTANCE_FROM_ROOT).
 const VOTE_DISTANCE_MAX: Slot = 50_000;

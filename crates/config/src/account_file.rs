@@ -15,7 +15,7 @@ pub fn parse_account_file(bytes: &[u8], address: Option<Pubkey>) -> Result<(Pubk
     Ok((address.or_else(own_address).ok_or("`pubkey` is missing or no address")?, account_of(&json["account"])?))
 }
 
-/// Reads an account as JSON-RPC shows it.
+/// Parses an account from the JSON object that JSON-RPC returns for it.
 pub fn account_of(json: &Value) -> Result<Account, String> {
     let lamports = json["lamports"].as_u64().ok_or("`account.lamports` is missing or no whole number")?;
     let owner = json["owner"].as_str().and_then(|text| text.parse().ok()).ok_or("`account.owner` is no address")?;
@@ -36,5 +36,5 @@ pub fn account_of(json: &Value) -> Result<Account, String> {
 }
 
 pub const ACCOUNT_BYTES_MAX: u64 = 10 << 20;
-/// The length limit of base58 account data. Decoding takes quadratic time, and JSON-RPC encodes at most 128 bytes so.
+/// The longest base58 account data that is parsed, since decoding takes quadratic time. RPC emits 128 bytes at most.
 const BASE58_CHARACTERS_MAX: usize = 10_000;

@@ -1,4 +1,4 @@
-//! The command line. Flags have agave's names where agave has them; they are checked once, here.
+//! Defines and validates the command line. A flag that agave also has uses agave's name.
 
 mod agave;
 mod audit;
@@ -85,7 +85,7 @@ pub use {
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-/// Sets the commit that `--version` shows. Only the binary knows it, so that a commit does not rebuild this crate.
+/// Sets the git commit for `--version`. It is passed in at run time, so that a new commit does not rebuild this crate.
 pub fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }

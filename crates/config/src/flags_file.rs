@@ -78,8 +78,8 @@ impl Setting {
     }
 }
 
-/// Returns the command line with the settings of `--config`, or of the installed configuration, added. Each file that
-/// is used without being named on the command line is reported on standard error.
+/// Adds the flags from the `--config` file, or else from this machine's installed configuration file, to the command
+/// line. If it uses a file that the user did not name, it says so on standard error.
 pub fn expand(words: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     expand_at(words, env::var("HOME").ok().as_deref())
 }
@@ -246,8 +246,8 @@ fn flag_with(arg: &Arg, long: &str, value: &DeValue<'_>, home: Option<&str>) -> 
     Ok(format!("--{long}={text}").into())
 }
 
-/// Expands `~/` and `$HOME/` in a flag's value. Other shell syntax is refused, because it would become a literal folder
-/// name, unless that path already exists and so is in use.
+/// Expands `~/` and `$HOME/` in a flag's value. Other shell syntax such as `$DIR` is an error, because the validator
+/// would create a folder with that literal name. It is allowed if such a path already exists.
 fn with_home(text: &str, is_path: bool, home: Option<&str>) -> Result<String, String> {
     if !text.starts_with("~/") && Path::new(text).exists() {
         return Ok(text.to_owned());

@@ -1,4 +1,4 @@
-//! Records the steps of a generated block, and their results on our bank.
+//! Describes a randomly generated block and its results on our bank, so that agave's bank can be compared with them.
 
 use {
     sha2::{Digest, Sha256},
@@ -15,7 +15,7 @@ pub struct Block {
     /// The slot that is rooted before the block begins, if one is.
     pub root: Option<Slot>,
     pub steps: Vec<Step>,
-    /// The Alpenglow footer, which precedes the tick. `refused_footers` has those that our bank rejected first.
+    /// The Alpenglow footer that our bank accepted, which is applied before the block's tick.
     pub footer: Option<Footer>,
     pub refused_footers: Vec<Footer>,
     pub result: BankResult,

@@ -15,7 +15,7 @@ use {
     tandem_types::{BlockId, Hash, Keypair, Signer, Slot},
 };
 
-/// A writer of a ledger capture for later replay. It stores shreds block by block, and the banks' results at the end.
+/// A writer that saves a generated chain's shreds and bank results, for `validator ledger verify --capture`.
 pub struct CaptureWriter {
     folder: PathBuf,
     shreds: zstd::Encoder<'static, File>,
@@ -32,7 +32,7 @@ struct WrittenBlock {
 }
 
 impl CaptureWriter {
-    /// Makes `folder` with the genesis and slot 0, whose frozen bank is `first`.
+    /// Creates the ledger capture in `folder`, and writes the genesis and slot 0, whose frozen bank is `first`.
     pub fn new(folder: &Path, genesis: &Genesis, first: &Bank) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         fs::write(folder.join(GENESIS_FILE), genesis.encode().map_err(io::Error::other)?)?;

@@ -40,12 +40,12 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Starts a random chain with slot 0 frozen. It forges some signatures, so that it can activate any feature gate.
+    /// Starts a random chain at a frozen slot 0. It fakes the signatures of feature keys, so it can activate any gate.
     pub fn new(seed: u64) -> Result<Self, BankError> {
         Self::begin(seed, World::new(seed, true), false)
     }
 
-    /// Works like `new` for a cluster that has run Alpenglow since its genesis.
+    /// Starts a random chain that runs Alpenglow from its genesis, with slot 0 frozen.
     pub fn alpenglow(seed: u64) -> Result<Self, BankError> {
         Self::begin(seed, World::new(seed, true), true)
     }
@@ -87,8 +87,9 @@ impl Chain {
         self.tip
     }
 
-    /// Makes each fork's next block create the feature account of `gate`, which activates in the next epoch. The random
-    /// draws do not depend on `gate`. It needs a forged signature, so a chain from `Chain::signed` cannot do this.
+    /// Activates `gate` in the next epoch, by creating its feature account in each fork's next block. The chain's
+    /// random choices are the same for any `gate`. It fakes the feature key's signature, so it does not work on
+    /// `Chain::signed`.
     pub fn activate(&mut self, gate: Pubkey) {
         self.requested_gates.push(gate);
     }

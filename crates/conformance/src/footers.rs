@@ -1,4 +1,5 @@
-//! Makes random Alpenglow footers with real BLS signatures. Some break a rule, and both banks must refuse those.
+//! Makes random Alpenglow footers with real BLS signatures. Some are invalid, and our bank and agave's must refuse
+//! them.
 
 use {
     crate::{rng::ChainRng, world::World},

@@ -7,8 +7,8 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Returns the feature gates of the reference agave bank except Alpenglow, with SIMD-0550 under the id that the
-/// clusters use. The recorded hashes in `golden/` depend on the order.
+/// Returns the feature gates of the agave bank that we compare with, except Alpenglow. SIMD-0550 gets the feature id
+/// that the public clusters use. Random chains pick gates by position, so reordering changes the hashes in `golden/`.
 pub(crate) fn oracle_gates() -> Vec<Pubkey> {
     let is_sorted_in = |id: &Pubkey| ![GIVEN_UP_GATE, gate::alpenglow::ID].contains(id) && !DRAWN_LAST.contains(id);
     let sorted: BTreeSet<Pubkey> =
@@ -16,7 +16,7 @@ pub(crate) fn oracle_gates() -> Vec<Pubkey> {
     sorted.into_iter().chain(DRAWN_LAST).collect()
 }
 
-/// Returns false for a gate that agave 4.5 withdrew, which the reference agave bank would activate and ours would not.
+/// Returns whether a random chain may activate a gate. One withdrawn in agave 4.5 would activate only in agave's bank.
 pub(crate) fn can_be_pending(id: &Pubkey) -> bool {
     !WITHDRAWN.contains(id)
 }

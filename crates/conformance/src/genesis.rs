@@ -209,7 +209,7 @@ fn bytes(value: &impl serde::Serialize, length: usize) -> Vec<u8> {
     data
 }
 
-/// The gates that must stay active, because agave has removed their old behaviour. Our bank keeps it for older ledgers.
+/// The feature gates that every random genesis activates, because agave's bank can no longer run without them.
 const SETTLED: [Pubkey; 3] = [
     gate::deprecate_rent_exemption_threshold::ID,
     gate::replace_spl_token_with_p_token::ID,

@@ -8,7 +8,7 @@ use {
     tandem_types::Hash,
 };
 
-/// A seeded generator. It maps numbers to ranges itself, so that a library update cannot change the recorded chains.
+/// A seeded random generator with its own range sampling, so that a library update cannot change a seed's chain.
 pub(crate) struct ChainRng(ChaCha8Rng);
 
 impl ChainRng {

@@ -73,8 +73,8 @@ impl World {
         self.keys.get(key)
     }
 
-    /// Signs with `key`. For an unknown key it returns random bytes if `forges` is set. The banks do not verify
-    /// signatures here, so this can activate any feature gate.
+    /// Signs `message` with `key`. If the private key is unknown and `forges` is set, it returns random bytes. The test
+    /// banks skip signature checks, so a chain can create a feature account without the feature's key.
     pub(crate) fn sign(&self, key: &Pubkey, message: &[u8], rng: &mut ChainRng) -> Option<Signature> {
         match self.keys.get(key) {
             Some(keypair) => Some(keypair.sign_message(message)),

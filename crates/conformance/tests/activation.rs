@@ -1,7 +1,7 @@
-//! Activates each agave 4.5 gate that the reference agave bank lacks in random chains, and compares with controls.
+//! Tests the agave 4.5 feature gates for which no agave bank is available to compare with.
 //!
-//! A control chain has the same seed and creates a feature account that no bank knows. It makes the same random draws
-//! and payments, under rules that were checked against agave. Only the gate can make the two differ.
+//! Each gate is activated in a random chain, which is compared with a control chain of the same seed. The control
+//! activates a meaningless feature id instead and follows rules checked against agave, so only the gate can differ.
 
 use {
     agave_feature_set::{create_account_allow_prefund, disable_sbpf_v0_v1_v2_deployment},
@@ -14,7 +14,8 @@ use {
     tandem_types::{Pubkey, Slot, TransactionError, VersionedTransaction},
 };
 
-/// Covers the feature gates that change only shreds, block markers, or syscalls that no generated transaction uses.
+/// Activating a gate that affects only shreds, block markers or unused syscalls must not change a random chain's
+/// results.
 #[test]
 fn gates_that_the_chains_do_not_use_change_no_outcome() {
     let seed = seeds().next().expect("a seed");
@@ -47,7 +48,7 @@ fn simd_0684_deploys_to_an_empty_address_with_the_same_accounts_and_units() {
     assert!(succeeded >= 10 && failed >= 5, "{succeeded} deployments succeeded and {failed} failed under the gate");
 }
 
-/// SIMD-0688 matters only if an epoch boundary changes which programs may be deployed, which never happens here.
+/// SIMD-0688 must not change any deployment, because no epoch boundary in these chains changes the program runtime.
 #[test]
 fn simd_0688_changes_no_deployment_while_the_runtime_environment_stays() {
     let mut in_last_slots = 0;
@@ -93,7 +94,7 @@ fn simd_0596_changes_only_version_1_transactions_of_65_to_96_accounts() {
     assert!(processed > 0);
 }
 
-/// Integer inflation changes rewards, and so balances, from the block that activates it.
+/// SIMD-0607 (integer inflation) must change nothing before its activation, and pay similar stake rewards after it.
 #[test]
 fn simd_0607_changes_nothing_before_it_activates_and_rewards_are_still_paid() {
     // The gate ignores the stored parameters, so the rewards are comparable only where those are the usual ones.
@@ -113,7 +114,7 @@ fn simd_0607_changes_nothing_before_it_activates_and_rewards_are_still_paid() {
     }
 }
 
-/// Returns the seeds whose chains can deploy their programs. SIMD-0684 needs the system instruction of SIMD-0312.
+/// Returns the seeds of small random chains that allow old SBPF deployments and have SIMD-0312, which SIMD-0684 needs.
 fn seeds() -> impl Iterator<Item = u64> {
     (0..).filter(|seed| {
         let chain = Chain::new(*seed).expect("a genesis");
@@ -150,7 +151,7 @@ struct BlockSummary {
     state: BlockState,
 }
 
-/// The results of a block that do not depend on any hash.
+/// A block's results without hashes, so that they can be compared between chains with different feature accounts.
 #[derive(Debug, PartialEq)]
 struct BlockState {
     slot: Slot,
@@ -198,7 +199,7 @@ impl Run {
         self.blocks.push(BlockSummary { is_gate_active, has_usual_inflation: bank.inflation().terminal > 0.01, state });
     }
 
-    /// Returns the transactions whose result differs in `control`, the chain without the gate, with their counterparts.
+    /// Returns the pairs of transactions whose results differ between this chain and `control`, which lacks the gate.
     fn differences<'a>(
         &'a self,
         control: &'a Self,

@@ -1,5 +1,5 @@
-//! Checks that our bank still reproduces the bank hashes that agave's confirmed, in serial and in parallel execution.
-//! `ci/conformance/run --golden` writes the expected hashes.
+//! Checks that random chains still give the bank hashes that agave's bank once computed for them, in serial and in
+//! parallel execution. `ci/conformance/run --golden` records the expected hashes.
 
 use {
     std::{collections::BTreeMap, sync::Arc, thread},

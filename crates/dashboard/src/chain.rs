@@ -1,4 +1,4 @@
-//! Reads the cluster, the vote account and the identity's leader slots from a bank.
+//! Reads the dashboard's data from a bank: a cluster summary, our vote account and our leader slots.
 
 use {
     super::history::LeaderSlot,
@@ -75,8 +75,8 @@ pub fn next_leader_windows(bank: &Bank, identity: &Pubkey, tip: Slot) -> Vec<Slo
     slots.filter(|slot| *slot > tip && slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS)).take(WINDOWS_MAX).collect()
 }
 
-/// Returns the identity's leader slots up to `bank` in this epoch and, if its schedule is known, the previous one, and
-/// the first slot covered. SlotHistory says which have a block, so a restart does not affect the result.
+/// Returns the identity's past leader slots in this epoch and, if its schedule is known, the previous one, plus the
+/// slot where that range starts. Whether each has a block is read from SlotHistory, so it is known after a restart.
 pub fn past_leader_slots(bank: &Bank, identity: Option<&Pubkey>) -> (Vec<LeaderSlot>, Slot) {
     let account = bank.account(&solana_slot_history::sysvar::id());
     let history = account.and_then(|account| bincode::deserialize::<SlotHistory>(account.data()).ok());

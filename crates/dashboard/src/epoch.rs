@@ -61,7 +61,7 @@ struct EpochReport {
     samples: VecDeque<Sample>,
 }
 
-/// The earnings from the blocks that this machine has produced in the epoch, also before its last restart.
+/// The earnings from this machine's blocks in the current epoch, including those from before a restart.
 #[derive(Debug, Serialize)]
 struct EpochEarnings {
     total: EarningsTotal,

@@ -1,4 +1,4 @@
-//! Condenses an epoch into buckets for charts, and counts the votes and blocks that each failover has cost.
+//! Groups an epoch's slots into buckets for the dashboard's charts, and counts the votes and blocks lost per failover.
 
 use {
     super::votes::{DECIDED_AFTER, VoteOutcome, VoteOutcomes},
@@ -41,7 +41,8 @@ pub struct Handover {
     pub from: Option<String>,
     pub to: String,
     pub reason: String,
-    /// The vote and block outcomes around the takeover. Stored counts win, since this process may have started later.
+    /// The landed and missed votes and blocks around the takeover. Counts saved in the failover history are preferred,
+    /// because this process may not have been running then.
     pub cost: Option<SlotCounts>,
     /// Whether the counts of votes and blocks that were missed around the takeover can no longer grow.
     pub is_cost_final: bool,
@@ -81,7 +82,7 @@ impl SlotRecords<'_> {
         buckets
     }
 
-    /// Lists the identity's takeovers in the failover history, oldest first. No slot counts towards the cost of two.
+    /// Lists each takeover of the identity with its missed votes and blocks, oldest first. No slot is counted twice.
     pub fn handovers(&self, entries: &[HistoryEntry]) -> Vec<Handover> {
         let mut claims: Vec<_> =
             entries.iter().filter_map(|entry| Some((entry.term?, entry.slot_at_claim?, entry))).collect();
@@ -106,8 +107,8 @@ impl SlotRecords<'_> {
         handovers
     }
 
-    /// Returns the slots from one leader window before the identity's takeover at slot `claim` to two after it, widened
-    /// on each side until a vote has landed. That includes the whole outage before a failover.
+    /// Returns the slots whose missed votes are blamed on the identity's takeover at slot `claim`: from 4 slots before
+    /// it to 8 after, extended both ways to the nearest landed vote so that the whole outage is included.
     fn slots_around(&self, claim: Slot, limits: Range<Slot>) -> Range<Slot> {
         let is_without_vote = |slot| matches!(self.votes.at(slot), VoteOutcome::Missed | VoteOutcome::Undecided);
         let mut first = claim.saturating_sub(NUM_CONSECUTIVE_LEADER_SLOTS).max(limits.start);
@@ -125,8 +126,8 @@ impl SlotRecords<'_> {
 }
 
 const BUCKETS_MAX: u64 = 128;
-/// The number of slots before a takeover of the identity that are searched for missed votes. The new machine also votes
-/// on slots just before the takeover, and eight of those votes are still rewarded, so the gap ends earlier.
+/// How many slots before a failover are searched for missed votes. The new machine still lands late votes for up to
+/// eight slots before its takeover, so the last missed vote may lie further back than that.
 const LATE_VOTE_SLOTS: u64 = 16;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! Serves the page of `--dashboard-port` and its JSON documents, and records the epoch's history for them.
+//! Serves the web page of `--dashboard-port` and its JSON data, and records the epoch's history for its charts.
 //!
-//! The page is read-only and asks no other address, and no stage ever waits for a viewer. Read this file first, then
-//! `epoch.rs`. The page's files are in `page`.
+//! The page is read-only and loads nothing from other hosts, and the validator never waits for a browser. Read this
+//! file first, then `epoch.rs`. The page's files are in `page`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -56,7 +56,7 @@ impl Content {
         Self { startup, pair: OnceLock::new(), epoch: OnceLock::new() }
     }
 
-    /// Starts to record the epoch's history on `runtime`, for the dashboard and to count what each failover costs.
+    /// Starts a task that records votes and metrics, for the charts and to count the votes lost in each failover.
     pub fn record_epoch(
         &self,
         ledger: &Path,
@@ -145,7 +145,8 @@ async fn answer<B>(request: &Request<B>, content: &Content, bound: IpAddr) -> Re
     }
 }
 
-/// Runs `ask` on the epoch view. Requests queue on an async lock, so they take only one blocking thread from JSON-RPC.
+/// Runs `ask` on the `EpochView` in a blocking thread. Dashboard requests take turns, because they share that thread
+/// pool with JSON-RPC and must not use it up.
 async fn ask_epoch(
     content: &Content,
     ask: impl FnOnce(&mut EpochView) -> Option<Bytes> + Send + 'static,
@@ -154,7 +155,7 @@ async fn ask_epoch(
     spawn_blocking(move || ask(&mut view)).await.ok()?
 }
 
-/// Prevents DNS rebinding: a dashboard on a loopback address answers only to an IP address or to `localhost`.
+/// Checks the `Host` header against DNS rebinding: on loopback, only an IP address or `localhost` is accepted.
 fn is_asked_here(headers: &HeaderMap, bound: IpAddr) -> bool {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = match host.strip_prefix('[') {
@@ -189,8 +190,8 @@ impl Body for Text {
     }
 }
 
-/// The dashboard's HTML page. Its scripts are joined into one module: each exports what later ones use, and names what
-/// it uses in a `global` comment.
+/// The dashboard's HTML page with its CSS and scripts inlined. The scripts are concatenated into one JavaScript module,
+/// so instead of imports each lists the names that it takes from earlier ones in a `/* global */` comment.
 const PAGE: &str = concat!(
     include_str!("page/head.html"),
     "<style>\n",
@@ -208,7 +209,8 @@ const PAGE: &str = concat!(
 );
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
                       img-src data:; frame-ancestors 'none'";
-/// The sampling interval. It is short because the node keeps few finalized slots, and passes many while catching up.
+/// How often the dashboard copies vote outcomes from the node. The node keeps only its last few finalized slots, so
+/// slower polling would miss some while it catches up.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 const VIEWERS_MAX: usize = 32;
 const CONNECTION_MAX: Duration = Duration::from_secs(600);

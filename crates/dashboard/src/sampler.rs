@@ -1,4 +1,4 @@
-//! Samples the node state for the dashboard's charts. It only reads what the stages publish anyway.
+//! Samples metrics for the dashboard's charts. It reads only values that the validator's stages already publish.
 
 use {
     super::{
@@ -40,7 +40,7 @@ pub struct Sample {
     pub vote_write_us: Option<u64>,
     /// The mean time of all of this machine's etcd requests, in microseconds.
     pub etcd_us: Option<u64>,
-    /// The slots that passed and the time they took, if the node followed the cluster all the while.
+    /// The slots that passed in this sample's interval and their total time, if the node was caught up throughout.
     #[serde(skip)]
     pace: Option<(u64, Duration)>,
 }
@@ -85,8 +85,8 @@ impl Sampler {
         self.lock().clone()
     }
 
-    /// Returns the term number and the vote and block counts of each takeover of the identity whose counts are final.
-    /// The counts are `None` for a takeover from before this process started.
+    /// Returns the vote and block counts around each takeover of the identity, once they can no longer change, with the
+    /// takeover's sequence number (term). The counts are `None` if the takeover preceded this process.
     pub fn final_costs(&self, node_state: &NodeState, entries: &[HistoryEntry]) -> Vec<(u64, Option<SlotCounts>)> {
         let (recorded, bank) = (self.recorded(), node_state.chain.load().finalized.clone());
         let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));

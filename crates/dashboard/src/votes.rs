@@ -1,4 +1,4 @@
-//! Archives the vote outcomes of the node's `FinalizedSlots` for two epochs, in one byte a slot.
+//! Remembers for the dashboard whether our vote landed in each slot of the last two epochs, in one byte per slot.
 
 use {
     std::collections::VecDeque,
@@ -8,7 +8,7 @@ use {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteOutcome {
-    /// This process has no record of the slot.
+    /// The outcome of our vote is unknown, because this process has not observed the slot.
     Unseen,
     /// It is not yet known whether our vote landed, or the chain recorded no validator's vote for the slot.
     Undecided,
@@ -24,8 +24,8 @@ pub struct VoteOutcomes {
 }
 
 impl VoteOutcomes {
-    /// Records the vote outcomes of finalized slots, given in ascending order. A later call corrects an earlier one.
-    /// Tower BFT never reports a missed vote, so there a block counts as missed if no vote for it has landed in time.
+    /// Records whether our votes for these finalized slots landed, overwriting earlier results. Tower BFT gives no
+    /// signal for a miss, so there a vote counts as missed if it has not landed within `DECIDED_AFTER` slots.
     pub fn record(&mut self, lines: &[SlotLine], votes_by_tower: bool) {
         let newest = lines.last().map_or(0, |line| line.slot);
         for line in lines {

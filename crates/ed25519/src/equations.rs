@@ -1,7 +1,7 @@
-//! Verifies several signatures in parallel SIMD lanes, each with its own result.
+//! Verifies several ed25519 signatures in parallel SIMD lanes, each with its own result.
 //!
-//! The equation `[s]B = R + [k]A` is scaled to `[a]A + [r]R + [b]B = 0` with half-size a and r (`halve.rs`). The upper
-//! half of b uses a precomputed multiple of B. This takes 33 times four doublings instead of 252.
+//! The equation `[s]B = R + [k]A` is scaled to `[a]A + [r]R + [b]B = 0`, where a and r have only 131 bits (`halve.rs`)
+//! and b is split in two by precomputing `[2^128]B`. It then needs about 132 point doublings instead of 252.
 
 use {
     crate::{
@@ -20,22 +20,22 @@ use {
 pub struct SimdVerifier<F: Field<N>, const N: usize> {
     /// The fewest signatures for which this backend is faster than verifying them one by one.
     worthwhile: usize,
-    /// The multiples 0 to 128 of the base point B, and those of 2^128 B.
+    /// Lookup tables with 0 to 128 times the ed25519 base point B, and 0 to 128 times `[2^128]B`.
     base: LazyLock<[Vec<Entry<F, N>>; 2]>,
 }
 
 pub static FOUR: SimdVerifier<Avx2Field, 4> = SimdVerifier { worthwhile: 3, base: LazyLock::new(base) };
 pub static EIGHT: SimdVerifier<IfmaField, 8> = SimdVerifier { worthwhile: 2, base: LazyLock::new(base) };
 
-/// The equation `[a]A + [r]R + [b]B = 0`, which holds if a signature is valid.
+/// One signature's verification equation `[a]A + [r]R + [b]B = 0`, with public key A, nonce point R and base point B.
 #[derive(Clone, Copy)]
 struct Equation {
     signer: [u8; 32],
     r: [u8; 32],
-    /// The scalar of the public key A in signed 4-bit digits. `of_r` is that of R.
+    /// The scalar that multiplies the public key in the verification equation, in signed 4-bit digits.
     of_signer: [i8; SIXTEENTHS],
     of_r: [i8; SIXTEENTHS],
-    /// The scalar of the base point in signed 8-bit digits.
+    /// The scalar that multiplies the base point in the verification equation, in signed 8-bit digits.
     of_base: [i8; 32],
 }
 
@@ -66,7 +66,7 @@ impl<F: Field<N>, const N: usize> SimdVerifier<F, N> {
         Some(answers)
     }
 
-    /// Checks up to N pending equations and stores their results. The last equation fills the unused lanes.
+    /// Verifies the up to N signature equations in `open` in one SIMD pass, and writes each result to `answers`.
     fn settle(&self, open: &mut Vec<(usize, Equation)>, answers: &mut [bool]) {
         let equations = array::from_fn(|lane| open[lane.min(open.len() - 1)].1);
         let hold = F::run(
@@ -78,7 +78,7 @@ impl<F: Field<N>, const N: usize> SimdVerifier<F, N> {
 }
 
 impl Equation {
-    /// Builds a signature's equation. `Err` holds the verification result if that is known without the equation.
+    /// Builds a signature's equation for SIMD. `Err(is_valid)` means that the signature was decided without SIMD.
     fn of(claim: &SignatureCheck<'_>) -> Result<Self, bool> {
         let (r, s) = claim.signature.split_first_chunk::<32>().expect("invariant: a signature is longer than a point");
         let s: [u8; 32] = s.try_into().expect("invariant: a signature is a point and a number");
@@ -164,7 +164,7 @@ fn base<F: Field<N>, const N: usize>() -> [Vec<Entry<F, N>>; 2] {
     })
 }
 
-/// Returns for each equation whether its points decompress and its sum is the identity.
+/// Evaluates N signature equations. One holds if its key and R are curve points and its terms sum to the identity.
 #[inline(always)]
 fn hold<F: Field<N>, const N: usize>(equations: &[Equation; N], [lower, upper]: &[Vec<Entry<F, N>>; 2]) -> [bool; N] {
     let (signers, are_signers) = Point::unpack(&equations.each_ref().map(|equation| equation.signer));

@@ -1,8 +1,8 @@
 //! SIMD arithmetic modulo 2^255 - 19, with one field element in each lane.
 //!
-//! A product is *carried*: its limbs have their nominal width. Sums and differences need not be, so each operation
-//! bounds its operands as a sum of so many carried values. Operations are inlined only inside `Field::run`, so hot code
-//! is `#[inline(always)]`.
+//! Multiplication propagates carries, so each limb of a product fits its nominal width. Addition and subtraction may
+//! skip that, so each operation states how many times that bound its operands' limbs may reach without overflow.
+//! Callers use `#[inline(always)]`, because the operations can be inlined only into `Field::run`.
 
 mod avx2;
 mod ifma;
@@ -27,19 +27,21 @@ pub trait Field<const N: usize>: Copy {
     fn of(numbers: [Number; N]) -> Self;
     /// Gathers N stored elements into one vector.
     fn unpacked(packed: [&Self::PackedLimbs; N]) -> Self;
-    /// Returns each lane in its storage form.
+    /// Splits the SIMD vector into its N field elements, in the form that lookup tables store.
     fn packed(&self) -> [Self::PackedLimbs; N];
     /// Returns the fully reduced value of each lane.
     fn numbers(&self) -> [Number; N];
-    /// Adds lane by lane. The limb bound of the result is the sum of the operands' bounds.
+    /// Adds lane by lane. It need not propagate carries, so a limb may become as large as both operands' together.
     fn plus(&self, other: &Self) -> Self;
-    /// Subtracts `other`, whose limbs must have their nominal width. The limb bound grows by twice the nominal one.
+    /// Subtracts `other`, whose carries must have been propagated. It may add twice the modulus to avoid underflow, so
+    /// each limb may grow by twice its normal maximum.
     fn minus(&self, other: &Self) -> Self;
-    /// Subtracts `other`, whose limbs may be 3 times the nominal bound. The bound of `self` grows by 4 nominal ones.
+    /// Subtracts `other`, which may be a sum of three elements without carry propagation. Each limb of the result may
+    /// exceed that of `self` by four times a limb's normal maximum.
     fn minus_long(&self, other: &Self) -> Self;
-    /// Multiplies and propagates carries. The limbs of `self` may be 10 times the nominal bound, and `other`'s 3 times.
+    /// Multiplies and propagates carries. `self` may be a sum of 10 elements with pending carries, and `other` of 3.
     fn times(&self, other: &Self) -> Self;
-    /// Squares each lane at about half the cost of `times`. The limbs may be 3 times their nominal bound.
+    /// Squares each lane at about half the cost of `times`. `self` may be a sum of 3 elements with pending carries.
     fn square(&self) -> Self;
     /// Propagates carries, so that each limb has its nominal width again.
     fn shortened(&self) -> Self;

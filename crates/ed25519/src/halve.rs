@@ -1,35 +1,35 @@
-//! Finds a multiple of the verification equation whose scalars have at most 131 bits instead of 252, which halves the
-//! doublings ("Optimized lattice basis reduction in dimension 2, and fast Schnorr and EdDSA signature verification",
-//! Pornin, 2020).
+//! Scales the ed25519 verification equation so that its scalars have at most 131 bits instead of 252, which halves the
+//! point doublings ("Optimized lattice basis reduction in dimension 2, and fast Schnorr and EdDSA signature
+//! verification", Pornin, 2020).
 //!
-//! The new equation is equivalent: the multiplier is odd and below the base point's order, and the scalars agree modulo
-//! the order of the whole curve, so small-order components of the key or of R count as before.
+//! The scaled equation accepts the same signatures, even if the key or R has a small-order component, because the
+//! multiplier is odd and below the base point's order, and scalars are reduced modulo the whole curve's order.
 
 /// A little-endian 256-bit integer, in two's complement where it may be negative.
 type U256 = [u64; 4];
 
-/// Two half-size scalars for the challenge k: `of_signer` is ±`by` times k, modulo the order of the curve.
+/// Two 131-bit scalars that replace a signature's hash k, such that `of_signer` = ±`by` · k modulo the curve's order.
 #[derive(Clone, Copy, Debug)]
 pub struct HalfScalars {
     pub of_signer: U256,
-    /// The magnitude of the odd multiplier of the verification equation.
+    /// The absolute value of the odd number by which the ed25519 verification equation is multiplied.
     pub by: U256,
     pub by_is_negative: bool,
 }
 
-/// A lattice vector (r, t) with r ≥ 0 and r = t·k modulo the order of the curve.
+/// One step of the extended Euclidean algorithm on a signature's hash k: r ≥ 0 and r = t·k modulo the curve's order.
 #[derive(Clone, Copy)]
 struct Pair {
     r: U256,
     t: U256,
 }
 
-/// The maximum bit length of a half-size scalar.
+/// The most bits of each of the two short scalars that replace a signature's 252-bit hash in SIMD verification.
 pub const BITS: u32 = 131;
 /// The order of the whole curve, which is eight times that of the base point.
 const CURVE_ORDER: U256 = [0xc09318d2e7ae9f68, 0xa6f7cef517bce6b2, 0, 0x8000000000000000];
 
-/// Finds half-size scalars for k, which is below the base point's order. Returns `None` for one k in a few hundred.
+/// Writes a signature's reduced hash `k` as a ratio of two 131-bit scalars. This fails for one `k` in a few hundred.
 pub fn halve(k: U256) -> Option<HalfScalars> {
     let (mut upper, mut lower) = (Pair { r: CURVE_ORDER, t: [0; 4] }, Pair { r: k, t: [1, 0, 0, 0] });
     // Lehmer's variant of Euclid's algorithm works on the leading bits, and gains about 30 bits in each round.
@@ -65,7 +65,7 @@ pub fn halve(k: U256) -> Option<HalfScalars> {
     (by[0] & 1 == 1 && bits(&by) <= BITS && bits(&lower.r) <= BITS).then_some(halves)
 }
 
-/// The number of leading bits that a round of Lehmer's algorithm uses. Its signed cofactors have half as many.
+/// The leading bits of each number that one round of Lehmer's GCD algorithm works on, so that it fits an `i64`.
 const LEADING: u32 = 62;
 
 fn bits(number: &U256) -> u32 {
@@ -80,7 +80,7 @@ fn shifted(number: &U256, shift: u32) -> i64 {
     ((u128::from(above) << 64 | u128::from(number[word])) >> bit) as i64
 }
 
-/// Returns a·x + b·y, negated if its r would be negative.
+/// Returns the linear combination a·x + b·y of two (r, t) pairs, negated if necessary so that r is not negative.
 fn sum(a: i64, x: &Pair, b: i64, y: &Pair) -> Pair {
     let add = |x: U256, y: U256| {
         let mut carry = false;
@@ -96,7 +96,7 @@ fn sum(a: i64, x: &Pair, b: i64, y: &Pair) -> Pair {
     if is_negative(&r) { Pair { r: negated(&r), t: negated(&t) } } else { Pair { r, t } }
 }
 
-/// Multiplies `number` by `by` modulo 2^256, which no result reaches.
+/// Multiplies `number` by the signed `by`. It wraps at 2^256, but the products in this module are all smaller.
 fn times(by: i64, number: &U256) -> U256 {
     let mut carry = 0;
     let product = number.map(|word| {
@@ -138,7 +138,7 @@ mod tests {
         Scalar::from_bytes_mod_order(bytes)
     }
 
-    /// Returns whether the scalars fit k modulo the base point's order and modulo 8, and so modulo the curve's order.
+    /// Returns whether `of_signer` = ±`by` · k modulo the curve's order, which is 8 times the base point's order.
     fn agree(k: &U256, halves: &HalfScalars) -> bool {
         let HalfScalars { of_signer, by, by_is_negative } = halves;
         let product = scalar(by) * scalar(k);

@@ -28,7 +28,7 @@ pub struct SignatureCheck<'a> {
     pub message: &'a [u8],
 }
 
-/// Returns whether each signature is valid. It avoids the batch equation, which accepts more than consensus allows.
+/// Verifies each signature separately, because ed25519 batch verification accepts some that agave rejects.
 #[must_use]
 pub fn verify_each(claims: &[SignatureCheck<'_>]) -> Vec<bool> {
     #[cfg(target_arch = "x86_64")]

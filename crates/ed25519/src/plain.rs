@@ -18,8 +18,8 @@ pub fn verify(claim: &SignatureCheck<'_>) -> bool {
         && key.verify(claim.message, &Signature::from_bytes(claim.signature)).is_ok()
 }
 
-/// Applies the same rule as `verify`, but only with ed25519-dalek's `verify_strict`. It is slower and shares no
-/// shortcut with the rest of this crate, so it serves as a second opinion on a rejected signature.
+/// Verifies a signature with ed25519-dalek's `verify_strict` alone. It is slower than `verify`, but uses none of this
+/// crate's optimizations, so callers can use it to confirm that a rejected signature is really invalid.
 #[must_use]
 pub fn verify_with_dalek(claim: &SignatureCheck<'_>) -> bool {
     VerifyingKey::from_bytes(claim.signer)

@@ -5,7 +5,7 @@ use {
     curve25519_dalek::edwards::CompressedEdwardsY,
 };
 
-/// N points in projective coordinates, x = X/Z and y = Y/Z, with carried limbs.
+/// N curve points in projective coordinates, x = X/Z and y = Y/Z, whose limbs have no pending carries.
 #[derive(Clone, Copy)]
 pub struct ProjectivePoint<F: Field<N>, const N: usize> {
     x: F,
@@ -13,7 +13,7 @@ pub struct ProjectivePoint<F: Field<N>, const N: usize> {
     z: F,
 }
 
-/// N points in extended coordinates. An addition needs T = XY/Z, and a doubling does not.
+/// N curve points in extended coordinates: X, Y, Z and also T = XY/Z, which point addition needs.
 #[derive(Clone, Copy)]
 pub struct Point<F: Field<N>, const N: usize> {
     xyz: ProjectivePoint<F, N>,
@@ -180,7 +180,7 @@ impl<F: Field<N>, const N: usize> Point<F, N> {
 }
 
 impl<F: Field<N>, const N: usize> AffineSummand<F, N> {
-    /// Looks up in each lane's table the multiple that its signed digit selects.
+    /// Returns in each lane a point times that lane's signed digit, from a table of the point's multiples with Z = 1.
     #[inline(always)]
     pub fn pick(multiples: [&[Entry<F, N>]; N], digits: [i8; N]) -> Self {
         let [mut sum, mut difference, mut product] = [[&multiples[0][0].0[0]; N]; 3];
@@ -194,7 +194,7 @@ impl<F: Field<N>, const N: usize> AffineSummand<F, N> {
 }
 
 impl<F: Field<N>, const N: usize> Summand<F, N> {
-    /// Looks up in each lane's table the multiple that its signed digit selects.
+    /// Returns in each lane a point times that lane's signed digit, from a table of the point's multiples.
     #[inline(always)]
     pub fn pick(multiples: &[Multiples<F, N>; N], digits: [i8; N]) -> Self {
         let z_twice = std::array::from_fn(|lane| &multiples[lane][usize::from(digits[lane].unsigned_abs())].0[4]);

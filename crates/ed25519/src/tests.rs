@@ -118,7 +118,7 @@ fn the_vectors_of_wycheproof() {
     assert_eq!(judge(&all), expected);
 }
 
-/// Pairs each random signature with a copy that has one bit flipped in the signature, key or message.
+/// In a batch that alternates valid and corrupted signatures, exactly the corrupted ones must be rejected.
 #[test]
 fn damaged_signatures_are_refused_and_nothing_beside_them() {
     let mut draw = Rng(7);
@@ -136,8 +136,8 @@ fn damaged_signatures_are_refused_and_nothing_beside_them() {
     assert_eq!(judge(&all), [true, false].repeat(1_000));
 }
 
-/// A signer can add small-order components to its key and to R. The strict equation then holds for one signature in
-/// eight, whereas cofactored verification would accept them all.
+/// Signatures whose key and R have small-order components must be judged as agave judges them. Its strict check accepts
+/// about one in eight of them, whereas cofactored verification would accept them all.
 #[test]
 fn parts_of_small_order_count() {
     let (mut draw, mut all) = (Rng(8), vec![]);
@@ -162,7 +162,7 @@ fn signed(r: &[u8; 32], signer: &[u8; 32], message: &[u8], secret: Scalar, nonce
     signature
 }
 
-/// The owner of a normal key can satisfy the equation for a small-order R with s = k·a.
+/// A signature whose R has small order must be rejected, even if the signer chose s so that the equation holds.
 #[test]
 fn an_r_of_small_order_is_refused_whoever_signs() {
     for r in SMALL_ORDER {
@@ -177,7 +177,7 @@ fn an_r_of_small_order_is_refused_whoever_signs() {
     assert_eq!(judge(&[(signature, signer, b"slot 7".to_vec())]), [false]);
 }
 
-/// Tests the points with the lowest and highest y, including all non-canonical encodings, and those of small order.
+/// A signature must be rejected if its key or R has small order, even if the other has an extreme or non-canonical y.
 #[test]
 fn points_at_the_edges_sign_nothing() {
     let mut edges = SMALL_ORDER.to_vec();

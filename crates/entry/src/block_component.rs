@@ -67,7 +67,7 @@ pub struct Footer {
     pub agent: Vec<u8>,
     /// The certificate of the newest block that the leader knows to be finalized.
     pub finalized: Option<FinalCertificate>,
-    /// The skip reward certificate for the slot eight before this block. `notarized` is that of Notarize votes.
+    /// The Skip votes that this footer rewards, which were cast for the slot eight slots before this block.
     pub skipped: Option<RewardCertificate>,
     pub notarized: Option<(BlockId, RewardCertificate)>,
 }
@@ -152,7 +152,7 @@ impl BlockComponentReader {
 }
 
 impl BlockComponent {
-    /// Decodes the entries and ticks of a component refused for its order or hash counts. Returns `None` for a marker.
+    /// Decodes a component's entries without checking its position or hash counts. Returns `None` for a marker.
     pub fn out_of_order(component: &[u8]) -> Option<Self> {
         decode_entries(component).ok().map(Self::Entries)
     }
@@ -189,7 +189,7 @@ enum Part {
     Header(Header),
     Footer(Box<Footer>),
     UpdateParent(UpdateParent),
-    /// The genesis certificate, which only the first blocks after the migration from Tower BFT have.
+    /// The Alpenglow genesis certificate marker, which occurs only right after a migration from Tower BFT.
     Unexpected,
 }
 

@@ -44,7 +44,7 @@ pub fn next_hash(start: &Hash, num_hashes: u64, transactions: &[VersionedTransac
     Hash::new_from_array(hash)
 }
 
-/// Applies SHA-256 `count` times. PoH spends nearly all its time here, so the padded block is reused.
+/// Applies SHA-256 `count` times. This is PoH's hot loop, so the input's SHA-256 padding is built only once.
 pub(crate) fn hash_times(hash: &mut [u8; 32], count: u64) {
     let mut block = GenericArray::from(PADDED_HASH);
     for _ in 0..count {
@@ -97,11 +97,11 @@ const PADDED_HASH: [u8; 64] = {
 const SHA256_START: [u32; 8] =
     [0x6a09_e667, 0xbb67_ae85, 0x3c6e_f372, 0xa54f_f53a, 0x510e_527f, 0x9b05_688c, 0x1f83_d9ab, 0x5be0_cd19];
 
-/// The most hashes in one batch of entries. Without `hashes_per_tick` nothing else bounds them. No honest leader
-/// computes this many, which take minutes on one core.
+/// The most PoH hashes that a batch of entries may claim, so that a leader cannot stall verification in a cluster
+/// without `hashes_per_tick`. No honest leader gets near it, because this many take minutes on one core.
 const HASHES_MAX: u64 = 1 << 32;
 
-/// The hash and entry counts below which parallel verification costs more than it saves.
+/// The fewest PoH hashes in a batch of entries for which verifying on several threads is worth the overhead.
 const PARALLEL_HASHES_MIN: u64 = 2_000;
 const PARALLEL_ENTRIES_MIN: usize = 64;
 

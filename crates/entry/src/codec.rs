@@ -5,8 +5,8 @@ use {
     wincode::{SchemaRead, containers, len::BincodeLen},
 };
 
-/// The most that one length prefix may allocate: a packet for each possible shred of a slot. It must equal agave's
-/// bound (entry/src/entry.rs:MAX_DATA_SHREDS_SIZE), so that both reject the same blocks.
+/// The most memory that a length prefix in serialized entries may request: 1,232 bytes for each shred of a full slot.
+/// It must equal agave's bound (entry/src/entry.rs:MAX_DATA_SHREDS_SIZE), so that both reject the same blocks.
 const ALLOCATION_BYTES_MAX: usize = 32_768 * 1232;
 pub(crate) type VecLen = BincodeLen<ALLOCATION_BYTES_MAX>;
 

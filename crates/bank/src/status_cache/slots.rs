@@ -13,7 +13,7 @@ use {
 
 #[derive(Debug, Default)]
 pub(super) struct Slots {
-    /// The entries of each slot. Those of a rooted slot never change, so the snapshot writer shares them.
+    /// The transaction results of each slot. A rooted slot's never change, so the snapshot writer can share them.
     by_slot: BTreeMap<Slot, Arc<SlotStatuses>>,
     messages: Index,
     signatures: Index,
@@ -37,7 +37,7 @@ struct Row {
     error: Option<NonZero<u32>>,
 }
 
-/// A map from a hashed signature or message hash to its candidate status entries, seeded against crafted collisions.
+/// An index of status entries by signature or message hash. Its hasher is random, so nobody can craft collisions.
 #[derive(Debug, Default)]
 struct Index {
     hasher: RandomState,
@@ -163,7 +163,7 @@ fn number(count: usize) -> u32 {
     count.try_into().expect("invariant: a block has room for far fewer transactions")
 }
 
-/// The number of a slot's latest blockhashes that are searched for a duplicate. Most transactions use one of a few.
+/// How many of a slot's last stored blockhashes a new status entry searches, to avoid storing its own blockhash twice.
 const BLOCKHASHES_COMPARED: usize = 32;
 
 #[cfg(test)]
@@ -205,7 +205,7 @@ mod tests {
         assert!(slots.messages.places.is_empty() && slots.signatures.places.is_empty());
     }
 
-    /// About twenty of the 300,000 absent keys have the same 32-bit tag as a key that is present.
+    /// The index keeps only a 32-bit hash of each key. About 20 of 300,000 absent keys collide, and must not be found.
     #[test]
     fn an_equal_tag_is_not_an_equal_key() {
         let slots = slots(0..300_000);

@@ -10,7 +10,7 @@ use {
 pub struct Batch {
     /// The last slot in which the batch may be executed.
     pub last_slot: Slot,
-    /// Whether the batch commits only if all transactions succeed. If not, its one transaction commits even on failure.
+    /// Whether one failed transaction reverts the batch. A non-atomic batch has one, which commits even if it fails.
     pub is_atomic: bool,
     /// The batch's one to five serialized transactions, or the reason why it is malformed.
     pub packets: Result<Vec<Vec<u8>>, Refusal>,

@@ -23,7 +23,8 @@ fn replay(parent: &Arc<Bank>, block: &RecordedBlock) -> Result<Arc<Bank>, DeadRe
     if ours == claimed { Ok(replaying.bank) } else { Err(StateFault::BankHash { ours, claimed }.into()) }
 }
 
-/// The chain crosses two epoch boundaries, which reward an epoch with a Tower BFT slot and a pure Alpenglow epoch.
+/// Replay must match agave's bank hashes across the rewards of two epochs: one begun under Tower BFT, one all
+/// Alpenglow.
 #[test]
 fn a_chain_of_alpenglow_has_the_bank_hashes_that_its_blocks_name() {
     let mut bank = start();

@@ -160,7 +160,7 @@ fn an_archive_at_any_slot_and_an_increment_on_it() {
     assert_eq!((both.bank.hash(), both.full), (last.bank.hash(), Some(1)));
 }
 
-/// The blockstore no longer has the root's blocks, as with `--limit-ledger-size`.
+/// A snapshot of the last root can be made even if `--limit-ledger-size` has purged its blocks from the blockstore.
 #[test]
 fn the_last_root_needs_no_blocks() {
     let (chain, _home, order) = stopped();
@@ -200,7 +200,7 @@ fn the_last_root_needs_no_blocks() {
     assert_eq!(make(&SnapshotOptions { slot: Some(3), ..order }).blocks, 2);
 }
 
-/// A restart snapshot of slot 3 starts from the stored accounts at root 1. From genesis it would replay two blocks.
+/// A snapshot for a cluster restart at slot 3 is replayed from the stored root 1, and changes no accounts file.
 #[test]
 fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone() {
     let (chain, home, order) = stopped();
@@ -231,7 +231,7 @@ fn a_restart_after_the_last_root_begins_with_the_accounts_and_leaves_them_alone(
     assert_eq!((at_root.from, at_root.bank.hard_forks()), (0, vec![(1, 1)]));
 }
 
-/// The node has rooted slot 2, and the cluster restarts on slot 3, whose parent is slot 1.
+/// A snapshot of slot 3 cannot be built from the accounts stored at root 2, because slot 3 forks off at slot 1.
 #[test]
 fn a_restart_on_another_fork_than_the_last_root_begins_with_the_archives() {
     let (chain, _home, order) = stopped();

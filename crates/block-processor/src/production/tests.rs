@@ -1,4 +1,4 @@
-//! Produces blocks from the inputs of a chain recorded from agave, and replays their shreds on a follower.
+//! Tests block production: rebuilds agave's recorded blocks from their transactions, and replays the new shreds.
 
 mod update_parent;
 
@@ -113,7 +113,8 @@ fn make(parent: &Arc<Bank>, parent_root: Hash, block: &RecordedBlock) -> (BlockI
     (making, shreds)
 }
 
-/// Each header holds its parent's block id, so equal blocks also prove that our FEC sets equal agave's.
+/// From the same inputs, our leader must produce agave's recorded blocks byte for byte. This checks our FEC sets too,
+/// because they determine the block id, which the next block's header contains.
 #[test]
 fn from_what_agave_had_we_make_the_blocks_that_it_made() {
     let mut follower = Follower::new();

@@ -1,5 +1,5 @@
-//! Computes weighted sums of curve points on the calling thread. blst's safe API wakes its own threads, which takes
-//! longer than the sum on a busy machine.
+//! Computes weighted sums of BLS keys and signatures on the calling thread. It avoids blst's safe API, because that
+//! uses a thread pool, and on a busy machine waking the pool takes longer than the sum.
 
 use {
     blst::{

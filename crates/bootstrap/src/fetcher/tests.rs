@@ -33,7 +33,7 @@ fn content(name: &str) -> Vec<u8> {
     name.as_bytes().repeat(50_000)
 }
 
-/// Serves the archives below `folder`. Its redirects name a host that does not exist.
+/// Starts a test server for snapshots under the URL path `folder`. A client that follows its redirects fails.
 fn serve(port: Port, folder: &'static str, archives: Vec<Archive>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();

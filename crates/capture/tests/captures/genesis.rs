@@ -1,5 +1,5 @@
-//! Checks the values that we derive from a capture's genesis: the shred version, the last blockhash of bank 0, the
-//! shreds of slot 0 apart from their signature, and the block id that slot 1 names.
+//! Compares what we derive from a genesis with a ledger captured from agave: the shred version, the last blockhash of
+//! bank 0, the shreds of slot 0 apart from their signature, and the parent block id that slot 1 names.
 
 use {
     crate::{OLDER, TOWER, slots},
@@ -22,8 +22,8 @@ fn slot_zero_is_that_of_agave_4_2_needs_captures() {
     OLDER.into_iter().for_each(check);
 }
 
-/// Checks that the scheduled leader signed each shred, in a cluster with stakes of 80 % and 20 %. Epoch 2 uses the
-/// stakes at the end of epoch 0, which still equal those of the genesis.
+/// Checks our leader schedules of epochs 0 to 2 against the signatures of agave's shreds, with two validators of 80 %
+/// and 20 % stake. The genesis stakes serve for epoch 2 as well, because no stake changed in epoch 0.
 #[test]
 fn leaders_of_the_first_epochs_signed_their_shreds_needs_captures() {
     let folder = test_capture(OLDER[0]);

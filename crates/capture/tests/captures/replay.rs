@@ -6,19 +6,19 @@ use {
     tandem_capture::{Capture, ReplayOptions, test_capture},
 };
 
-/// Replays over five epoch boundaries, also rooting right behind the tip and never, which must not change a hash.
+/// Replays five Tower BFT epoch boundaries. Bank hashes must match whether the root lags 32 slots, 0, or never moves.
 #[test]
 fn tower_all_features() {
     check(TOWER, &[(32, true), (0, false), (u64::MAX, true)]);
 }
 
-/// Replays from the genesis over two epoch boundaries. Times, votes, admission tickets and rewards come from footers.
+/// Replays two Alpenglow epoch boundaries from genesis. Bank hashes, which depend on block footers, must match agave's.
 #[test]
 fn alpenglow_two_epochs() {
     check(ALPENGLOW, &[(32, true), (0, false)]);
 }
 
-/// Replays a capture once for each variant: the root's lag in slots, and whether entries execute in parallel.
+/// Replays a captured agave ledger once per variant: how many slots the root lags, and whether execution is parallel.
 fn check(name: &str, variants: &[(u64, bool)]) {
     let capture = Capture::read(&test_capture(name), &mut |_| ()).expect("a capture");
     for (root_lag, in_parallel) in variants {

@@ -66,8 +66,8 @@ fn check_simd_0504(names: &[&str], tail: Tail) {
     }
 }
 
-/// The way in which the leader shredded a slot's last batch if it exceeded one resigned FEC set. Until agave 4.4.0 a
-/// short plain set came before the resigned one, and since then full sets do.
+/// How agave shreds a slot's last entry batch if it overflows the final, resigned FEC set. Before 4.4.0 the FEC set
+/// ahead of the final one was only partly filled. Since then the earlier sets are filled completely.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tail {
     Today,
@@ -102,7 +102,7 @@ struct Counts {
     banks_matched: usize,
 }
 
-/// The values that a capture's shreds are checked against.
+/// The expected values against which the shreds of a ledger captured from agave are checked.
 struct Capture {
     genesis_hash: Hash,
     version: u16,
@@ -279,7 +279,7 @@ fn check_recovery(set: &[Shred], rng: &mut SmallRng) -> usize {
     recovered.len()
 }
 
-/// Checks that shredding one batch gives the captured shreds, and returns the cursor for the next batch.
+/// Checks that shredding an entry batch reproduces agave's shreds, and returns where the next batch's shreds start.
 fn check_reshred(
     slot: Slot,
     parent: Slot,

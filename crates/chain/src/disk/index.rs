@@ -28,7 +28,7 @@ pub enum Table {
     Addresses,
 }
 
-/// The end of a range at which a search starts.
+/// Whether a search of the transaction history's index returns the oldest or the newest entries first.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum End {
     Oldest,
@@ -202,8 +202,8 @@ impl TableReader {
         Ok(bytes.chunks_exact(PAIR_BYTES).map(|pair| (key(pair), key(&pair[8..]))).collect())
     }
 
-    /// Returns the position of the first index entry that is not below `wanted`. It interpolates, since signatures are
-    /// spread evenly, and bisects after a few guesses, which bounds the time for any other keys.
+    /// Returns the position of the first index entry at or above `wanted`. It uses interpolation search, since
+    /// signatures are evenly distributed, and after a few steps binary search, so that uneven keys cannot make it slow.
     fn find(&mut self, wanted: Pair) -> io::Result<u64> {
         let (mut low, mut high, mut keys) = (0, self.count, (0, u64::MAX));
         for step in 0.. {
@@ -230,16 +230,19 @@ impl TableReader {
 
 /// The extension of an index file while it is being written.
 pub const UNFINISHED: &str = "new";
-/// The index bits of a packed (slot, transaction index). They allow 16 million a block, and slots for 13,000 years.
+/// The low bits of a `u64` position that hold a transaction's index in its block (up to 16 million). The other bits
+/// hold the slot, and last for 13,000 years.
 const INDEX_BITS: u32 = 24;
 const MAGIC: &[u8; 8] = b"TNDFIND1";
 const HEAD_BYTES: usize = 64;
 const PAIR_BYTES: usize = 16;
-/// The index entries read per search step. In an unmerged file, the first guess is rarely off by over half of this.
+/// How many entries an index search reads around a key's estimated position. In an unmerged file one read usually hits.
 const PAIRS_AT_ONCE: u64 = 1_024;
 const GUESSES_MAX: u32 = 4;
-/// The index entries (16 MiB) written between syncs, so that syncing a vote never waits behind gigabytes.
+/// How many entries (16 MiB) are written to an index file between fsyncs. Otherwise gigabytes of unsynced data could
+/// delay the fsync that the validator needs before it sends a vote.
 const PAIRS_A_SYNC: u64 = 1 << 20;
-/// The limits of the in-memory index: about 25 MB, and as many blocks as startup can quickly index again.
+/// The in-memory index is written to a file at this many address entries (about 25 MB), or at `SLOTS_MAX` blocks, which
+/// limits how many blocks a restart must index again.
 const ADDRESSES_MAX: usize = 1 << 20;
 const SLOTS_MAX: usize = 4_096;

@@ -1,7 +1,7 @@
-//! Merges the files of the history's index, so that a search reads a few dozen files however long the history is.
+//! Merges the transaction history's index files, so that a lookup reads only a few dozen however long the history is.
 //!
-//! A merged file has the same format as the others. It has its name before its sources are removed, and a start removes
-//! every file whose slots another one covers.
+//! A merged file has the same format as its inputs, which are deleted only after it has its final name. If a crash
+//! leaves both, the next startup deletes each file whose slots another file covers.
 
 use {
     super::index::{Pair, Run, Table, TableReader},
@@ -102,8 +102,8 @@ impl Iterator for MergedTable {
 }
 
 const RUNS_A_MERGE: usize = 16;
-/// The least factor by which a merge must grow an index file, which limits how often an entry is copied.
+/// Index files are merged only if the result is this many times the largest input, so entries are rarely recopied.
 const GROWTH_MIN: u64 = 4;
-/// The size limit of a merged index file, which stays on disk until all of its slots are purged.
+/// The largest merged index file. It is limited because a file can be deleted only once all its slots are purged.
 const MERGED_BYTES_MAX: u64 = 16 << 30;
 const PAIRS_A_READ: u64 = 16_384;

@@ -1,4 +1,4 @@
-//! The stored forms of blocks and transactions. Changing or reordering a field needs a new version in `FORMAT`.
+//! The on-disk structs of the transaction history. Changing or reordering a field needs a new version in `FORMAT`.
 
 use {
     crate::record::{BlockRecord, TransactionRecord},
@@ -133,7 +133,7 @@ struct Token {
 }
 
 impl Transaction {
-    /// Converts a record for storage. Returns `None` if serializing fails, which no transaction of a block does.
+    /// Converts a transaction and its result to the on-disk struct. `None`, a serialization failure, should not occur.
     pub fn new(record: &TransactionRecord) -> Option<Self> {
         let info = &record.info;
         let inner = |inner: &InnerInstruction| StoredInstruction {
@@ -162,7 +162,7 @@ impl Transaction {
         })
     }
 
-    /// Converts back to a record. Returns `None` if the stored bytes are not a transaction.
+    /// Decodes the stored transaction and its result. Returns `None` if the bytes are not a valid transaction.
     pub fn record(self) -> Option<TransactionRecord> {
         let transaction: tandem_types::VersionedTransaction = wincode::deserialize(&self.bytes).ok()?;
         let inner = |inner: StoredInstruction| InnerInstruction {

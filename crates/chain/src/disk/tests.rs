@@ -176,8 +176,8 @@ fn signatures_and_addresses_that_begin_alike_are_told_apart() {
     assert_eq!(disk.of_address(&Pubkey::from([3; 32]), (0, 0)..(9, 0), 1).len(), 1);
 }
 
-/// Simulates crashes at random moments, some during a write and some with accounts that are older than the history.
-/// After each restart and replay from the root, the history must have exactly the finalized chain.
+/// Crashes the transaction history's writer at random moments, even in mid-write, and sometimes restarts from an older
+/// root. After replay, the history must contain exactly the finalized blocks.
 #[test]
 fn it_is_the_chain_whenever_the_process_ends() {
     for seed in 1..=40 {

@@ -29,8 +29,8 @@ pub struct DiskWriter {
 }
 
 impl DiskWriter {
-    /// Opens or creates the history in `dir`, and discards everything above `root`, where replay resumes. Reads the
-    /// newest few thousand blocks to index them again.
+    /// Opens or creates the transaction history in `dir`, and deletes the blocks above `root`, since replay writes them
+    /// again. It rebuilds the in-memory index from the newest few thousand blocks.
     pub fn open(dir: &Path, root: Slot) -> Result<Self, DiskError> {
         for folder in [dir.join(BLOCKS), dir.join(INDEX)] {
             fs::create_dir_all(&folder).map_err(DiskError::io("creating", &folder))?;
@@ -173,7 +173,7 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Finalizes `root` and its ancestors if the last process exited before it could. Deletes the other frozen blocks.
+    /// At startup, marks the block files of `root` and its ancestors as finalized, and deletes other unfinalized ones.
     fn finish_roots(&mut self, root: Slot) -> Result<(), DiskError> {
         let mut chain = Vec::new();
         let mut next = root;
@@ -195,7 +195,7 @@ impl DiskWriter {
     }
 }
 
-/// Opens the index files up to `root`, and deletes those that reach beyond it. Their blocks are indexed again.
+/// Opens the transaction history's index files, and deletes those that are damaged or cover slots after `root`.
 fn open_runs(folder: &Path, root: Slot) -> Result<Vec<Run>, DiskError> {
     let mut runs = Vec::new();
     for path in list(folder)? {
@@ -252,5 +252,6 @@ fn check_format(dir: &Path) -> Result<(), DiskError> {
     }
 }
 
-/// The most slots by which the root after a restart can lag the synced blocks, unless the accounts disk is full.
+/// How many slots a restart's root can be behind the synced history, unless the accounts disk is full. Startup deletes
+/// index files that reach past its root, so files within this distance are not merged yet.
 const RESTART_SLOTS_MAX: Slot = 1_024;

@@ -1,4 +1,4 @@
-//! Sums the stake that voted for each version of a slot, for optimistic and duplicate confirmation.
+//! Sums the stake that voted for each bank hash of a slot, for optimistic and duplicate confirmation.
 
 use {
     super::{VoterIx, is_supermajority, tally::is_duplicate_confirming},
@@ -31,8 +31,8 @@ pub(super) struct NewThresholds {
 }
 
 impl Confirmations {
-    /// Counts a vote. `Err` if the voter voted for another version of this slot, or if the slot has too many versions
-    /// already; versions we froze ourselves (`frozen`) are always counted.
+    /// Adds a voter's stake to a slot's bank hash. Fails if the voter has voted for another hash of the slot, or if the
+    /// slot already has `VERSIONS_MAX` other hashes. That limit does not apply to a block that we have `frozen`.
     pub(super) fn add(
         &mut self,
         voter: VoterIx,
@@ -69,7 +69,7 @@ impl Confirmations {
         Ok(reached)
     }
 
-    /// Returns true the first time that it is called for an optimistically confirmed block, which must be frozen.
+    /// Returns whether a frozen block is optimistically confirmed and not yet reported, and marks it as reported.
     pub(super) fn announce(&mut self, key: BlockKey) -> bool {
         let versions = self.slots.get_mut(&key.slot).into_iter().flatten();
         let version = versions.into_iter().find(|version| version.hash == key.hash);
@@ -97,5 +97,5 @@ impl Version {
     }
 }
 
-/// The most bank hashes tracked for one slot. Each staked voter could invent one, but real slots have one or two.
+/// The most bank hashes whose votes are counted for one slot, because every voter could invent a hash of its own.
 const VERSIONS_MAX: usize = 32;

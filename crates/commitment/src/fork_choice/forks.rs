@@ -27,7 +27,7 @@ pub struct Node<I> {
     height: u32,
     best: BlockKey,
     deepest: BlockKey,
-    /// Whether the block's slot is known to have several versions.
+    /// Whether the leader is known to have produced more than one block for this slot.
     duplicate: bool,
     /// Whether the block is duplicate-confirmed by more than 52 % of the stake.
     pub confirmed: bool,
@@ -109,7 +109,7 @@ impl<I> Forks<I> {
         self.ancestor_at(key, ancestor.slot) == Some(*ancestor)
     }
 
-    /// Iterates over all frozen versions of a slot.
+    /// Iterates over the frozen blocks of a slot, of which there are several only in a duplicate slot.
     pub fn blocks_of(&self, slot: Slot) -> impl Iterator<Item = BlockKey> + '_ {
         self.nodes.range(slot_range(slot)).map(|(key, _)| *key)
     }
@@ -173,7 +173,7 @@ impl<I> Forks<I> {
         path
     }
 
-    /// Removes and returns all versions of a slot with their descendants. The root is never removed.
+    /// Removes and returns all blocks of a slot with their descendants. The root is never removed.
     pub(super) fn purge(&mut self, slot: Slot) -> Vec<BlockKey> {
         let mut gone: Vec<BlockKey> = self.blocks_of(slot).filter(|key| *key != self.root).collect();
         let mut parents = BTreeSet::new();
@@ -229,7 +229,7 @@ impl<I> Forks<I> {
         self.nodes.get(key).expect("invariant: links point into the tree")
     }
 
-    /// Recomputes the validity and then the weight of every block, which is affordable because duplicates are rare.
+    /// Recomputes the validity and weight of the whole fork tree. That is slow, but only duplicate blocks require it.
     fn revalidate(&mut self) {
         let keys: Vec<BlockKey> = self.nodes.keys().copied().collect();
         for key in &keys {
@@ -240,8 +240,8 @@ impl<I> Forks<I> {
         self.settle(keys.into_iter().collect());
     }
 
-    /// Recomputes stale blocks from their children, and then their ancestors while something changes. It goes by
-    /// descending slot, so each block is visited once.
+    /// Recomputes the fork weights of the `stale` blocks from their children, and then those of their ancestors until
+    /// nothing changes. It goes from the highest slot down, so each block is visited once.
     fn settle(&mut self, mut stale: BTreeSet<BlockKey>) {
         while let Some(key) = stale.pop_last() {
             if self.aggregate(&key)

@@ -13,7 +13,7 @@ pub struct Tally {
     pub total_stake: u64,
     /// The largest slot that more than 2/3 of the stake has rooted, as this block sees it.
     pub majority_root: Option<Slot>,
-    /// The stake summed by each voter's newest unexpired vote, newest slot first, without votes below the root.
+    /// For each slot from the root on, newest first, the stake of the voters whose newest unexpired vote is for it.
     voted: Vec<(Slot, u64)>,
 }
 
@@ -37,7 +37,7 @@ pub fn is_supermajority(stake: u64, total: u64) -> bool {
     u128::from(stake) * 3 > u128::from(total) * 2
 }
 
-/// Returns whether `stake` exceeds 52 % of `total`: 1 - 0.38 - 0.1 (agave replay_stage.rs:DUPLICATE_THRESHOLD).
+/// Returns whether `stake` is over the 52 % that duplicate-confirm a block (replay_stage.rs:DUPLICATE_THRESHOLD).
 pub(super) fn is_duplicate_confirming(stake: u64, total: u64) -> bool {
     u128::from(stake) * 100 > u128::from(total) * 52
 }

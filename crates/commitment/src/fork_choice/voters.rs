@@ -69,8 +69,8 @@ impl Voters {
         numbers
     }
 
-    /// Moves each voter's stake to its newest landed vote. `path` lists the block's ancestors, newest first. Returns
-    /// the stake deltas for the fork tree and each voter's vote.
+    /// Updates each voter's latest vote from the vote accounts in `block`, whose ancestors are `path`, newest first.
+    /// Returns how much stake each block of the fork tree gains or loses, and the block that each voter voted for.
     pub(super) fn land<I>(
         &mut self,
         block: &BlockVotes,
@@ -123,7 +123,8 @@ impl Voters {
         self.epochs = self.epochs.split_off(&epoch);
     }
 
-    /// Returns whether a vote beats the voter's last: later slot, then smaller hash (heaviest_subtree_fork_choice.rs).
+    /// Returns whether a vote replaces the voter's latest one. The later slot wins, and within a slot the smaller hash
+    /// (agave heaviest_subtree_fork_choice.rs).
     fn is_newer(&self, voter: VoterIx, key: BlockKey) -> bool {
         self.voters[voter.0 as usize]
             .landed

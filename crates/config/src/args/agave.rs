@@ -1,5 +1,5 @@
-//! Flags of agave-validator that have no counterpart here. A flag is ignored, with a line in the log, if Tandem behaves
-//! that way anyway or it has no meaning here. A flag that an operator relies on is refused with the reason.
+//! Handles the agave-validator flags that Tandem lacks. A flag that would change nothing in Tandem is logged and
+//! ignored. A flag whose effect the operator would miss stops the startup with an explanation.
 
 mod table;
 
@@ -59,8 +59,8 @@ impl AgaveArgs {
     }
 }
 
-/// Returns a placeholder value for the flag `word`, for use when a start script's own value cannot be determined. Only
-/// flags that Tandem ignores or that merely set a size have one.
+/// Returns a placeholder value for the flag `word`, for converting a start script that computes the real value at run
+/// time. Returns `None` unless the value hardly matters, because Tandem ignores the flag or it only sets a size.
 pub fn stand_in_value(word: &str) -> Option<&'static str> {
     let name = word.strip_prefix("--")?;
     let mut ignored =

@@ -41,7 +41,7 @@ impl PublicCluster {
 }
 
 impl RunArgs {
-    /// Returns these flags with the values of `--cluster` in place of each flag that was not given.
+    /// Returns a copy of the arguments in which unset flags have the published values of the `--cluster` network.
     pub fn with_cluster_defaults(&self) -> Self {
         let mut args = self.clone();
         let Some(settings) = self.cluster.map(PublicCluster::settings) else { return args };

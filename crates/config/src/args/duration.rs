@@ -8,7 +8,7 @@ pub(super) fn positive(text: &str) -> Result<Duration, String> {
     seconds.map(Duration::from_secs).ok_or_else(|| "give a whole number above 0 and a unit: 90s, 30m, 6h or 2d".into())
 }
 
-/// Parses the duration of `failover hold on --for`, which needs a unit such as `s` or `h`.
+/// Parses how long `failover hold on --for` suspends automatic failover. It needs a unit such as `s` or `h`.
 pub(super) fn hold(text: &str) -> Result<Duration, String> {
     let seconds = seconds(text).ok_or_else(|| format!("{text} is not a duration: write it as 90s, 30m, 2h or 1d"))?;
     let seconds = u64::try_from(seconds).ok().filter(|seconds| (1..=HOLD_SECONDS_MAX).contains(seconds));

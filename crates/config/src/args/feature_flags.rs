@@ -1,4 +1,4 @@
-//! The flags for feature gates that came after this version. Every command that executes blocks has them.
+//! Flags on how to treat feature gates that are newer than this release, shared by all commands that execute blocks.
 
 use {clap::Args, tandem_types::Pubkey};
 

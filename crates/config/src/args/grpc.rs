@@ -44,7 +44,7 @@ pub struct GrpcArgs {
 }
 
 impl GrpcArgs {
-    /// Returns the text of `--geyser-plugin-config`, or an error unless that is one file for Yellowstone's plugin.
+    /// Reads the `--geyser-plugin-config` file. Fails if there are several, or if it is not for Yellowstone gRPC.
     pub fn yellowstone_config(&self) -> Result<Option<String>, Failure> {
         let mut found = None;
         for path in &self.geyser_plugin_config {

@@ -65,7 +65,7 @@ pub struct NotifyArgs {
 }
 
 impl NotifyArgs {
-    /// Returns the notification receivers that the flags and environment variables configure.
+    /// Returns the destinations for alerts, such as Slack or PagerDuty, that flags and environment variables set.
     pub fn receivers(&self) -> Vec<Receiver> {
         let args = self.clone();
         let settings = Settings {

@@ -1,4 +1,4 @@
-//! Flags of `validator pair`.
+//! Flags of `validator pair`, which sets up and manages the two machines of a failover pair.
 
 use {
     super::{DoctorArgs, FailoverMode, PairJob, PublicCluster, RehearseArgs},

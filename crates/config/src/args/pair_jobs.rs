@@ -1,4 +1,4 @@
-//! Flags of the commands of `validator pair` that run on the workstation and reach the machines over ssh.
+//! Flags of the `validator pair` commands that manage a failover pair over ssh from the operator's workstation.
 
 use {
     super::OutputFormat,

@@ -1,4 +1,5 @@
-//! Flags that raise the limits of JSON-RPC, with agave's names. Earlier versions ignored them, so they take any text.
+//! agave's flags for raising the JSON-RPC limits. They accept any string, because earlier Tandem versions ignored their
+//! values, and a command line that worked then must still parse.
 
 use clap::Args;
 

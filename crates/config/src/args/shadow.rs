@@ -112,7 +112,7 @@ pub struct ShadowNetworkArgs {
 }
 
 impl ShadowArgs {
-    /// Returns the flags of the node that `validator shadow` runs. They name no key, vote account, etcd or path.
+    /// Returns the flags of the non-voting node that `validator shadow` runs, without keys, etcd or folders.
     pub fn node_args(&self) -> RunArgs {
         let network = &self.network;
         let mut args = RunArgs {
@@ -136,7 +136,7 @@ impl ShadowArgs {
         args
     }
 
-    /// Returns the JSON-RPC URL to ask for feature gates. With `--entrypoint`, the public endpoint is not contacted.
+    /// Returns the RPC URL to query for feature gates: `--url`, or else the public one unless `--entrypoint` is set.
     pub fn rpc_url(&self) -> Option<&str> {
         let public = self.cluster.filter(|_| self.entrypoint.is_empty()).map(|cluster| cluster.settings().rpc_url);
         self.url.as_deref().or(public)

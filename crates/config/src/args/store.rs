@@ -1,4 +1,4 @@
-//! Flags of the vote store, shared by the validator and the commands that read the store.
+//! Flags of the vote store (etcd or a folder that records each vote before it is sent), for all commands that use it.
 
 use {
     clap::{Args, ValueEnum},

@@ -18,7 +18,7 @@ fn the_definition_is_sound() {
     Cli::command().debug_assert();
 }
 
-/// Uses the exact flags of Solana's failover guide.
+/// The command lines of Solana's etcd failover guide must parse unchanged, with the meaning that the guide gives them.
 #[test]
 fn the_guides_flags_mean_what_the_guide_says() {
     let store = "--tower-storage etcd --etcd-cacert-file certs/etcd-ca.pem --etcd-cert-file certs/validator.pem \
@@ -118,7 +118,7 @@ fn nonsense_is_refused() {
     }
 }
 
-/// Every `validator …` line of the README and the book parses.
+/// Every `validator …` command line that the README or the manual shows must parse.
 #[test]
 fn what_the_book_shows_can_be_typed() {
     let pages = [

@@ -1,4 +1,5 @@
-//! Flags that size the thread pools. Their names are agave's. Earlier versions ignored them, so they take any text.
+//! agave's flags for the sizes of thread pools. They accept any string, because earlier Tandem versions ignored their
+//! values, and a command line that worked then must still parse.
 
 use clap::Args;
 

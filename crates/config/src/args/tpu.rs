@@ -1,5 +1,5 @@
-//! Flags about receiving and sending transactions. Their names are agave's. Earlier versions ignored them, so they take
-//! any text.
+//! agave's flags for receiving and sending transactions. They accept any string, because earlier Tandem versions
+//! ignored their values, and a command line that worked then must still parse.
 
 use clap::Args;
 

@@ -133,7 +133,7 @@ impl Arguments {
         Ok(values.join(&delimiter.to_string()))
     }
 
-    /// Adds `--ledger` if the converted command relied on a default that depends on its working folder or environment.
+    /// Adds an explicit `--ledger` if the script left the ledger's path to its working folder or to `TANDEM_LEDGER`.
     fn add_default_ledger(&mut self, launch: &Launch) -> Result<(), Failure> {
         let is_named = self.place_of("ledger").is_some() || self.place_of("config").is_some();
         if is_named || (launch.folder.is_none() && launch.default_ledger.is_none()) {
@@ -156,7 +156,7 @@ pub fn is_subcommand(words: &[&str]) -> bool {
     })
 }
 
-/// Returns whether a value has `$NAME`, `${…}` or `$(…)` at the start of the value or of a folder's name.
+/// Returns whether a flag's value, or a path component in it, starts with an unexpanded `$NAME`, `${…}` or `$(…)`.
 pub fn has_variable(value: &str) -> bool {
     let is_variable = |part: &str| {
         part.starts_with('$') && part[1..].starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')

@@ -10,7 +10,7 @@ use {
 /// The `validator pair` subcommands that run on a validator's machine, and not on the operator's workstation.
 const PAIR_ON_MACHINE: [&str; 3] = ["pair check", "pair rehearse", "pair validate"];
 
-/// The subcommands that ignore the installed configuration, because they create something or have their own inputs.
+/// The subcommands that do not act on this machine's validator, and so ignore its installed configuration file.
 const STANDALONE: [&str; 13] = [
     "audit",
     "certs",
@@ -30,7 +30,7 @@ const STANDALONE: [&str; 13] = [
 pub(super) struct CommandLine {
     /// clap's top-level command, which has the flags for running the validator.
     pub program: Command,
-    /// The innermost subcommand, or the program if there is none.
+    /// clap's definition of the subcommand that was typed, or of the top-level command if there is none.
     pub command: Command,
     /// The subcommand's full name, such as `failover status`. It is empty if there is no subcommand.
     pub name: String,
@@ -41,8 +41,8 @@ pub(super) struct CommandLine {
 }
 
 impl CommandLine {
-    /// Parses the typed arguments. Returns `None` for `--help` and for mistakes that no configuration file can fix,
-    /// which the final parse reports.
+    /// Parses the command line before the configuration file's flags are added. Returns `None` for `--help` and for
+    /// errors that those flags cannot fix. clap reports them later, when it parses the complete command line.
     pub fn parse(words: &[OsString]) -> Option<Self> {
         let (outer, is_complete) = match Cli::command().try_get_matches_from(words) {
             Ok(matches) => (matches, true),
@@ -60,7 +60,7 @@ impl CommandLine {
         Some(Self { program, command, name, is_complete, outer, inner })
     }
 
-    /// Returns the file that `--config` names, before or after the command.
+    /// Returns the file that `--config` names, before or after the subcommand.
     pub fn config(&self) -> Option<&PathBuf> {
         self.outer.get_one("config")
     }
@@ -88,7 +88,7 @@ impl CommandLine {
         flag_of(&self.command, long)
     }
 
-    /// Returns whether this flag was typed, before or after the command.
+    /// Returns whether the user gave this flag on the command line, before or after the subcommand.
     pub fn has_typed(&self, long: &str) -> bool {
         [(&self.command, &self.inner), (&self.program, &self.outer)].into_iter().any(|(command, matches)| {
             flag_of(command, long)

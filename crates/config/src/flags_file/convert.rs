@@ -28,7 +28,7 @@ pub struct Conversion {
     pub notes: Vec<String>,
 }
 
-/// Returns the flags in a file of any format, and prints what was assumed or left out on standard error.
+/// Extracts the validator's flags from a script, systemd unit or TOML file, and prints its assumptions to stderr.
 pub fn flags_in(file: &Path, text: &str) -> Result<Vec<String>, Failure> {
     let conversion = Conversion::of_file(file, text)?;
     conversion.print_notes();
@@ -46,7 +46,7 @@ impl Conversion {
         Self::of_file_with(file, text, open_regular_file)
     }
 
-    /// Converts a file like [`Self::of_file`], but evaluates a script's file tests and `nproc` on this machine.
+    /// Converts a start script to Tandem's flags, and evaluates its `[ -f … ]` tests and `nproc` on this machine.
     pub fn on_this_machine(file: &Path, text: &str) -> Result<Self, Failure> {
         let access = Access { answers_here: true, ..Access::FILES };
         Self::of_file(file, text).or_else(|failure| Self::read(file, text, access).map_err(|_| failure))

@@ -1,9 +1,8 @@
-//! Compares the flags that are read from each file of `start-scripts.txt` with those that bash really passes
-//! to a stand-in for the validator.
+//! Tests the start script reader on each case in `start-scripts.txt`: it must find the flags that bash really passes to
+//! a fake validator.
 //!
-//! For a unit, `systemd-analyze verify` shows the command, the environment and the folder, and that command is run.
-//! systemd replaces `$NAME` and reads environment files only when it starts a service, so those cases state their
-//! flags.
+//! For a systemd unit, the test runs the command that `systemd-analyze verify` prints. That tool neither expands
+//! `$NAME` nor reads environment files, so the cases that use either list their expected flags.
 
 use {
     super::{Conversion, reader::start_in, start::Access, to_toml, word::HOME},
@@ -59,7 +58,7 @@ impl Case {
         Ok(conversion.comments() + &to_toml(conversion.flags().to_vec())?)
     }
 
-    /// Returns the working folder and arguments that our script reader finds, in the fake validator's output format.
+    /// Returns the validator's working folder and then its arguments, as found by reading the test case's script.
     fn read(&self) -> Vec<String> {
         let file = &self.files[0].0;
         let (launch, _) = start_in(file, &fs::read_to_string(file).unwrap(), Access::FILES).expect(&self.name);
@@ -103,8 +102,8 @@ impl Case {
     }
 }
 
-/// Writes a test file. Scripts are written by `install`, because another test's child process could inherit our open
-/// descriptor, and running the script would then fail as "busy".
+/// Writes a test file. The `install` program writes scripts, because if this process opened one, another test's child
+/// process could inherit the descriptor, and running the script would fail with "text file busy".
 fn write(path: &Path, text: &str) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     let draft = path.with_extension("draft");

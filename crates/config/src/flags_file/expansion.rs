@@ -105,8 +105,8 @@ fn load(
     Ok(settings)
 }
 
-/// Returns the settings of this machine's installed configuration, unless a named or local ledger selects another
-/// validator. An unusable file causes only a warning, because the subcommand may not need it.
+/// Returns the flags in this machine's installed configuration file, or none if `--ledger` or a `./ledger` folder
+/// selects the validator instead. An unusable file is only a warning, because the subcommand may not need it.
 fn installed(machine: &Machine, line: &CommandLine, notes: &mut Vec<String>) -> Vec<Setting> {
     let is_wanted = line.addresses_a_validator() && line.named_ledger().is_none();
     let Some(file) = is_wanted.then(|| machine.installed_config()).flatten() else { return Vec::new() };
@@ -130,8 +130,8 @@ fn installed(machine: &Machine, line: &CommandLine, notes: &mut Vec<String>) -> 
     }
 }
 
-/// Replaces each key file argument that is not in the working folder with the file of that name that belongs to the
-/// configuration. Returns whether any argument changed.
+/// Looks for each key file argument that is not in the working folder next to the configured keys and the configuration
+/// file, and puts the path that it finds into `words`. Returns whether any argument changed.
 fn find_keys(
     machine: &Machine,
     line: &CommandLine,
@@ -175,7 +175,7 @@ fn end_of_flags(words: &[OsString]) -> usize {
     words.iter().position(|word| word == "--").unwrap_or(words.len())
 }
 
-/// Returns whether `--config` follows the subcommand. `doctor` then checks that file even while a validator runs.
+/// Returns whether `--config` follows the subcommand, so that `doctor` checks that file and not the running node.
 fn has_config_after_command(line: &CommandLine, words: &[OsString]) -> bool {
     let last_name = line.command.get_name();
     let mut after = words.iter().map(|word| word.to_string_lossy()).skip_while(|word| word != last_name);

@@ -79,7 +79,7 @@ const BUNDLE_VALUES: [(&str, &str); 5] = [
     ("tiles.bundle.commission_bps", "commission-bps"),
 ];
 
-/// Returns whether a TOML file has one of Firedancer's keys and none that is spelled like a flag.
+/// Returns whether a TOML file is Firedancer's: it has a known Firedancer key, and no key named like a Tandem flag.
 pub fn is_config(table: &DeTable<'_>) -> bool {
     let keys = keys_of(table, "");
     let is_flag =
@@ -232,7 +232,7 @@ impl Config<'_> {
         Ok(())
     }
 
-    /// Adds explicit flags for those Firedancer defaults that the machine's folders, disks and firewall depend on.
+    /// Adds flags for Firedancer's default paths, ports and ledger size, so that Tandem fits the machine's setup.
     fn defaults(&mut self, is_frankendancer: bool) -> Result<(), Failure> {
         let base = self.text("scratch_directory")?.or(self.text("paths.base")?);
         let base = match base {
@@ -274,7 +274,7 @@ impl Config<'_> {
         Ok(self.values(key)?.pop())
     }
 
-    /// Removes a key from the unconverted configuration, and returns its non-empty values.
+    /// Returns the non-empty values of a key in Firedancer's configuration, and marks the key as converted.
     fn values(&mut self, key: &str) -> Result<Vec<Word>, Failure> {
         let Some((place, value)) = self.keys.remove(key) else { return Ok(Vec::new()) };
         let values = match value {
@@ -301,7 +301,7 @@ impl Config<'_> {
         }
     }
 
-    /// Replaces `{user}` and `{name}`. Without the key `user`, Firedancer runs as whoever starts it.
+    /// Expands `{user}` and `{name}` in a Firedancer setting. If no user is set, `/home/{user}` is the home folder.
     fn substitute(&self, text: &str, place: &Location) -> Result<String, Failure> {
         let text = text.replacen("{name}", &self.name, 4);
         let text = match &self.user {

@@ -12,7 +12,7 @@ pub enum Format<'a> {
     Environment(&'a str),
     /// A file that contains only flags.
     Flags,
-    /// Neither valid TOML, nor anything that could start a validator.
+    /// The file is neither valid TOML nor a recognizable script, systemd unit or list of flags.
     Unclear,
 }
 
@@ -72,8 +72,9 @@ fn is_toml_setting(line: &str) -> bool {
     })
 }
 
-/// Finds the environment file variable that holds the validator's flags and that no other line uses. In a file with
-/// non-assignment lines only the package's `FLAGS` counts, so that lines which systemd drops can be reported.
+/// Returns the variable with the validator's flags if `lines` are a systemd environment file. A file that uses the
+/// variable or has other commands is a script instead. Other commands are tolerated beside the packaged service's
+/// `FLAGS`, so that they can be reported as lines that systemd drops.
 fn flags_variable<'a>(lines: &[&'a str]) -> Option<&'a str> {
     let is_used = |name: &str| {
         let uses = [format!("${name}"), format!("${{{name}")];

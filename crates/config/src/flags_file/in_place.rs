@@ -45,8 +45,8 @@ pub(super) fn read(file: &Path, text: &str, home: Option<&str>, command: &Comman
     })
 }
 
-/// Fails if a start script has flags that would not reach the validator, or itself puts a key file in place, which
-/// Tandem would not do. Both are too dangerous for a mere warning in the log.
+/// Fails if a start script given as `--config` has lines of flags outside the validator command, or copies or links a
+/// key file. Tandem only reads the script, so the validator would start without those flags or with the wrong key.
 fn refuse_lost_parts(launch: &Launch, start: &Start) -> Result<(), Failure> {
     if let Some(place) = start.lost_lines.first() {
         return Err(Failure::usage(place.message(LOST_LINE))

@@ -60,8 +60,8 @@ impl Machine {
         Some(self.package_folder.join("validator.toml")).filter(|file| !matches!(file.try_exists(), Ok(false)))
     }
 
-    /// Resolves relative paths and `~/` in `settings` as the validator would, and adds its default ledger if none is
-    /// set. If `--config` named the file (`is_typed`), the current user's folders are tried first.
+    /// Resolves relative paths and `~/` in a configuration file's `settings` as the validator would, and adds the
+    /// default ledger. If the user passed `--config` (`is_typed`), that user's working and home folders come first.
     pub fn locate(&self, program: &Command, file: &Path, is_typed: bool, settings: &mut Vec<Setting>) {
         let is_packaged = file.parent().is_some_and(|folder| is_same_file(folder, &self.package_folder));
         if settings.iter().all(|setting| setting.name != LEDGER) {
@@ -94,7 +94,7 @@ impl Machine {
         }
     }
 
-    /// Finds a key file missing from the working folder: next to the configured keys, then the configuration file.
+    /// Searches for a key file that is not in the working folder, next to the configured keys and configuration file.
     pub fn find_key(&self, name: &str, settings: &[Setting]) -> Option<PathBuf> {
         if !is_relative_path(name) || self.working_folder.join(name).symlink_metadata().is_ok() {
             return None;

@@ -61,7 +61,7 @@ pub fn provenance(words: Vec<OsString>) -> Result<Vec<EffectiveFlag>, Failure> {
     Ok(given.collect())
 }
 
-/// Returns each flag's values in a command line that includes the configuration's settings, or none if it is invalid.
+/// Maps each flag that is set in the command line `words` to its values. The map is empty if parsing fails.
 pub fn flag_values(words: &[OsString]) -> BTreeMap<String, Vec<String>> {
     let Ok(matches) = Cli::command().try_get_matches_from(words) else { return BTreeMap::new() };
     let (command, matches) = innermost(Cli::command(), &matches);

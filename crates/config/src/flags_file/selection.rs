@@ -1,8 +1,8 @@
-//! Chooses the settings of a configuration file that a subcommand takes.
+//! Chooses which flags of a configuration file are passed to a subcommand.
 //!
-//! The choice follows clap's description of the subcommand, so a new subcommand needs no entry here. It takes a setting
-//! if it has a flag with the same name and the same kind of value. Boolean flags such as `--require-tower` change what
-//! a command does, so only those of the vote store are taken.
+//! A flag is passed if the subcommand's clap definition has one with the same name and kind of value, so new
+//! subcommands need no code here. Boolean flags such as `--require-tower` would change what the subcommand does, so
+//! they are passed only if they configure the vote store.
 
 use {
     super::{
@@ -28,7 +28,7 @@ const START_ONLY: [&str; 6] =
 /// The settings that are tied to the configured ledger, and are dropped if `--ledger` names another one.
 const OF_THE_LEDGER: [&str; 4] = ["accounts", "snapshots", "tower", "genesis-hash"];
 
-/// The settings that `validator shadow` inherits to join the same cluster. It has its own ports, folders and limits.
+/// The configured flags that `validator shadow` copies, so that its non-voting node joins the validator's cluster.
 const OF_THE_CLUSTER: [&str; 9] = [
     "feature",
     "cluster",
@@ -97,7 +97,7 @@ fn has_same_meaning(line: &CommandLine, name: &str) -> bool {
         && own.get_value_names() == of_start.get_value_names()
 }
 
-/// Returns whether the command line selects its own vote store, which the configured setting `name` would change.
+/// Returns whether the configuration file's flag `name` must be dropped because the user typed another vote store.
 fn names_other_store(line: &CommandLine, name: &str) -> bool {
     let is_file_store = line.value("tower-storage").map_or_else(|| line.has_typed("tower"), |kind| kind == "file");
     let is_whole_etcd = line
@@ -106,10 +106,9 @@ fn names_other_store(line: &CommandLine, name: &str) -> bool {
     (is_file_store && name != "tower") || (is_whole_etcd && name.starts_with("etcd-"))
 }
 
-/// Returns the key file of the failover pair's voting identity, as an `identity` setting.
-///
-/// On a secondary machine, `identity` is only a standby key, and the voting identity is an authorized voter. Among
-/// several, it is the one with a `seen-<address>.json` in the ledger. If that is ambiguous, the result is `None`.
+/// Returns the key file of the identity that the failover pair votes with, as an `identity` setting. On the secondary
+/// machine, `--identity` is an unstaked key, and the voting identity is given as `--authorized-voter`. If there are
+/// several voters, exactly one must have a `seen-<address>.json` in the ledger, or the result is `None`.
 fn pair_identity(settings: &[Setting]) -> Option<Setting> {
     let find = |name: &str| settings.iter().find(|setting| setting.name == name && !setting.words.is_empty());
     if find("no-check-vote-account").is_none() {
@@ -125,7 +124,7 @@ fn pair_identity(settings: &[Setting]) -> Option<Setting> {
     Some(Setting::implied("identity", &voters.file, key))
 }
 
-/// Returns whether the command line concerns the configured `identity`, so that the configured vote account applies.
+/// Returns whether the subcommand acts on the configured `identity`. Only then may it use the configured vote account.
 fn is_about(line: &CommandLine, identity: Option<&Setting>) -> bool {
     let address = || address_of(identity?.values().first()?);
     if line.has_typed("identity") {

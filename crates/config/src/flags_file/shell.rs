@@ -32,7 +32,7 @@ use {
 
 /// The work limit for evaluating one start script. Each byte that a shell expansion produces costs 1.
 const BUDGET: usize = 16 << 20;
-/// The share of the work limit `BUDGET` used by a shell command, a word, or a variable that is copied for a branch.
+/// The cost that is charged to a start script's `BUDGET` for evaluating one command or word, or copying one variable.
 const STEP: usize = 128;
 /// Limits how deep commands, function calls, sourced files and expansions nest, all together.
 const DEPTH_MAX: usize = 64;
@@ -61,7 +61,7 @@ struct Function {
     body: CompoundCommand,
 }
 
-/// The script states saved at `return`, `break` and `continue`, and the variables that `local` has shadowed.
+/// A script's variables at each pending `return`, `break` and `continue`, and the values that `local` has shadowed.
 #[derive(Default)]
 struct Frame {
     returned: Vec<State>,
@@ -249,8 +249,8 @@ impl Shell {
         Ok(None)
     }
 
-    /// Evaluates a conditional branch unless `condition` is false, and returns the variables at its end. The current
-    /// state becomes that of skipping the branch.
+    /// Evaluates the body of a shell conditional unless `condition` is known to be false, and returns the script's
+    /// variables after the body. `self` continues with the variables as if the body had been skipped.
     fn branch(&mut self, condition: Option<bool>, body: &CompoundList) -> Result<Option<State>, Failure> {
         if condition == Some(false) || !self.state.is_reached {
             return Ok(None);
@@ -287,7 +287,7 @@ impl Shell {
         Ok(None)
     }
 
-    /// Evaluates a loop with an unknown iteration count, until another pass makes no further variable unknown.
+    /// Evaluates a shell loop whose iteration count is unknown. Variables that its body changes become unknown.
     fn repeat(&mut self, mut condition: impl FnMut(&mut Self) -> Outcome, body: &CompoundList) -> Outcome {
         let cause = self.place.clone();
         let mut ends = Vec::new();

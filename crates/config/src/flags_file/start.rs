@@ -1,4 +1,4 @@
-//! The result of reading a start script or systemd unit (the validator command and notes), and what may be accessed.
+//! Types for reading a start script or systemd unit: the validator command found, warnings, and file access.
 
 use {
     super::word::{Field, Location, Word, shortened},
@@ -19,7 +19,7 @@ pub(super) const LOST_LINE: &str =
 /// A function that reads a file which a start script or systemd unit refers to.
 pub type ReadFile = fn(&Path) -> io::Result<String>;
 
-/// The access to this machine that is allowed while a start script is evaluated.
+/// The ways in which the start script reader may consult this machine: reading files, and evaluating file tests.
 #[derive(Clone, Copy)]
 pub struct Access {
     pub open: ReadFile,
@@ -28,7 +28,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// The access that allows reading the files that a start script names, and nothing else.
+    /// Lets the start script reader open the files that a script names, but not evaluate file tests or `nproc`.
     pub const FILES: Self = Self { open: open_regular_file, answers_here: false };
 }
 
@@ -52,7 +52,7 @@ pub struct Launch {
     pub words: Vec<Word>,
     /// The validator's working folder, if the script or systemd unit sets one.
     pub folder: Option<Field>,
-    /// The value of `TANDEM_LEDGER`.
+    /// The default ledger folder, if the script or systemd unit sets the environment variable `TANDEM_LEDGER`.
     pub default_ledger: Option<Word>,
 }
 
@@ -85,7 +85,7 @@ impl Start {
         }
     }
 
-    /// Lists a command that Tandem will not run, unless it is a repeat or there are too many.
+    /// Records a script's non-validator command, to warn that Tandem will not run it. Repeats and excess are dropped.
     pub fn skip(&mut self, command: SkippedCommand) {
         let is_listed = |other: &SkippedCommand| other.place == command.place && other.name == command.name;
         if self.skipped.len() < REMARKS_MAX && !self.skipped.iter().any(is_listed) {
@@ -93,8 +93,8 @@ impl Start {
         }
     }
 
-    /// Records an environment variable that is set when the validator starts. One that the script does not export
-    /// counts only if Tandem reads it, because the systemd unit may have exported it.
+    /// Records a variable that a start script sets for the validator, to tell the operator about it. Variables that
+    /// Tandem reads, such as `RUST_LOG`, count even without `export`, because the systemd unit may export them.
     pub fn add_variable(&mut self, name: &str, is_exported: bool, place: &Location) {
         let is_general = ["HOME", "IFS", "LOGNAME", "PATH", "TANDEM_LEDGER", "USER"].contains(&name);
         let is_listed = is_exported && !is_general && super::word::is_variable_name(name);
@@ -120,8 +120,8 @@ impl Start {
         Ok(())
     }
 
-    /// Returns notes on the script's environment: one per variable that Tandem reads, unless `is_set` says that it is
-    /// already set, and one for all variables that Tandem ignores.
+    /// Returns warnings that the script's environment variables are not carried over. Each one that Tandem reads gets
+    /// its own, unless `is_set` returns true for it. Those that Tandem ignores share one warning.
     pub fn variable_notes(&self, is_set: impl Fn(&str) -> bool) -> Vec<String> {
         let (shared, others): (Vec<_>, Vec<_>) = self.variables.iter().partition(|(name, _)| {
             SHARED_VARIABLES.iter().chain(&tandem_notify::VARIABLES).any(|shared| shared == name)

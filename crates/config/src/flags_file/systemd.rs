@@ -1,5 +1,5 @@
-//! Checks the environment file with the packaged service's flags. systemd reads only the last `FLAGS=`, and silently
-//! drops other lines. A machine could then start without `--tower-storage etcd`, which prevents double voting.
+//! Checks that systemd passed on all flags in the service's environment file. It silently drops all but the last
+//! `FLAGS=` line, so a machine could start without `--tower-storage etcd`, and then vote alongside its failover peer.
 
 use {
     super::word::shortened,
@@ -36,7 +36,7 @@ pub(super) fn check(file: &Path, taken: &str) -> Result<(), Failure> {
     check_text(file, &text, taken)
 }
 
-/// Fails at the first line of the environment file with a flag that is missing from `taken`, which systemd has read.
+/// Fails if a line of the environment file has a flag that is not in `taken`, the `FLAGS` value that systemd passed.
 pub(super) fn check_text(file: &Path, text: &str, taken: &str) -> Result<(), Failure> {
     let taken: BTreeSet<&str> = words_of(taken).collect();
     let is_lost = |line: &SuspectLine| {
@@ -51,7 +51,7 @@ pub(super) fn check_text(file: &Path, text: &str, taken: &str) -> Result<(), Fai
     ))
 }
 
-/// Refuses unexpanded words such as `~` or `$HOME`, which would become folders. An existing path stays usable.
+/// Refuses `~` or `$HOME` in a service's flags, since systemd does not expand them, unless that literal path exists.
 pub(super) fn needs_no_shell(file: &Path, mut words: impl Iterator<Item = String>) -> Result<(), Failure> {
     let is_for_shell = |part: &str| part.starts_with(['~', '$', '#']) && !Path::new(part).exists();
     let Some(word) = words.find(|word| word.split('=').any(is_for_shell)) else { return Ok(()) };
@@ -59,7 +59,7 @@ pub(super) fn needs_no_shell(file: &Path, mut words: impl Iterator<Item = String
         .remedy("write paths and values out, and comments in lines of their own"))
 }
 
-/// Splits `text` into words, starting at the first flag.
+/// Splits text from a systemd environment file into words, and skips those before the first flag.
 fn words_of(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|letter: char| letter.is_whitespace() || ['"', '\'', '=', '\\'].contains(&letter));
     words.filter(|word| !word.is_empty()).skip_while(|word| !word.starts_with('-'))
@@ -68,7 +68,7 @@ fn words_of(text: &str) -> impl Iterator<Item = &str> {
 struct SuspectLine {
     number: usize,
     text: String,
-    /// The reason why systemd may drop the line. It keeps such a line if it is inside quotes.
+    /// The reason why systemd would drop this line of the environment file, unless the line is inside quotes.
     why: &'static str,
 }
 

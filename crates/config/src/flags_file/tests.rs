@@ -105,7 +105,7 @@ fn what_is_wrong_is_named_with_its_line() {
     assert!(missing.what.contains("/no/such/file"), "{missing}");
 }
 
-/// Covers the forms of the flags file that operators have tried, each with the value that systemd reads.
+/// If systemd would silently drop flags from the service's environment file, the error must name their line.
 #[test]
 fn what_systemd_would_drop_is_named() {
     let check = |text: &str, taken: &str| {
@@ -233,7 +233,7 @@ fn what_has_no_meaning_here_becomes_a_comment() {
     assert!(to_toml(vec!["--idennity".to_owned()]).unwrap_err().what.contains("--identity"));
 }
 
-/// Parses the book's example files unchanged.
+/// The example configuration files in the manual must be accepted unchanged.
 #[test]
 fn the_books_files_are_taken() {
     let page = include_str!("../../../../docs/book/src/service.md");

@@ -103,7 +103,7 @@ fn set_user_and_folder(unit: &Unit, shell: &mut Shell) {
     }
 }
 
-/// Exports the systemd unit's variables to `shell`. Environment files override `Environment=` in any order.
+/// Exports a systemd unit's variables to `shell`. `EnvironmentFile=` overrides `Environment=`, whichever comes first.
 fn set_environment(unit: &Unit, shell: &mut Shell, open: ReadFile) -> Result<(), Failure> {
     let words_of = |key| unit.list(key).into_iter().map(Directive::words).collect::<Result<Vec<_>, _>>();
     for word in words_of("PassEnvironment")?.concat().iter().filter(|word| is_variable_name(&word.text)) {
@@ -158,7 +158,7 @@ fn read_environment_file(unit: &Unit, directive: &Directive, shell: &mut Shell, 
     Ok(())
 }
 
-/// Applies the prefixes of `ExecStart=`, and replaces specifiers and variables.
+/// Returns the arguments of `ExecStart=`, after handling prefixes like `@`, specifiers like `%i`, and variables.
 fn command_fields(command: &[RawWord], unit: &Unit, shell: &mut Shell) -> Result<Vec<Field>, Failure> {
     let first = &command[0];
     let program = first.text.trim_start_matches(['@', '-', ':', '+', '!']);

@@ -5,8 +5,8 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The placeholder for the home folder while a start script is read. It finally becomes `~`, because the user who runs
-/// the validator is seldom the one who converts the script.
+/// The character that stands for the home folder while a start script is read. The converted flags get `~` for it, and
+/// not the real path, because the validator usually runs as another user than the one who converts the script.
 pub const HOME: &str = "\u{e000}";
 
 /// A file name and line number, for messages. The default value stands for the command line.
@@ -63,7 +63,7 @@ impl Word {
     }
 }
 
-/// A value that only running the script would show. It is an error only once the flags depend on it.
+/// A shell value that is known only at run time. It causes an error only if the validator's flags depend on it.
 #[derive(Clone, Debug)]
 pub struct UnknownValue {
     pub place: Location,

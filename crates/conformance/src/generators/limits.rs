@@ -1,4 +1,4 @@
-//! Generates transactions at feature-gated limits: loader bytes, instructions and accounts. Most need version 1.
+//! Generates transactions near the limits that feature gates change: loader write size, instruction and account count.
 
 use {
     super::{
@@ -21,8 +21,8 @@ pub(crate) fn need_v1(instructions: &[Instruction]) -> bool {
     instructions.len() > 30 || instructions.iter().any(is_large)
 }
 
-/// Makes a long loader write (SIMD-0648) of the bytes that a buffer already has, so that it stays deployable. The
-/// instruction sometimes has extra or missing bytes.
+/// Generates a loader `Write` at or above the size limit that SIMD-0648 lifts, sometimes with extra or missing bytes.
+/// It rewrites a buffer's existing content, so the buffer can still be deployed.
 pub(crate) fn long_write(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let buffer = existing(&world.buffers, rng, bank)?;
     let longest_before = (PACKET_BYTES_MAX - WRITE_HEADER_BYTES) as u64;
@@ -38,7 +38,7 @@ pub(crate) fn long_write(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> 
     Some(vec![write])
 }
 
-/// Nearly fills or overflows the instruction trace (SIMD-0582). The first instruction makes four CPIs.
+/// Generates instructions that, with four CPIs, nearly fill or just overflow the instruction trace (SIMD-0582).
 pub(crate) fn full_trace(world: &mut World, rng: &mut ChainRng, _: &Bank) -> Option<Vec<Instruction>> {
     let (payer, owner, mint) = (world.payer(rng), world.new_key(), rng.pick(&world.mints)?);
     let (address, _) =
@@ -50,8 +50,8 @@ pub(crate) fn full_trace(world: &mut World, rng: &mut ChainRng, _: &Bank) -> Opt
     Some([create].into_iter().chain(others).collect())
 }
 
-/// Generates instructions with about 64 accounts, the limit of a version 1 transaction, or about 96, its limit under
-/// SIMD-0596. The fee payer may add one.
+/// Generates a transfer with about 64 or about 96 accounts, to test the account limit of a version 1 transaction before
+/// and after SIMD-0596.
 pub(crate) fn many_accounts(world: &mut World, rng: &mut ChainRng, _: &Bank) -> Option<Vec<Instruction>> {
     let payer = world.payer(rng);
     let mut transfer = system::transfer(&payer, &payer, 1);

@@ -51,7 +51,7 @@ pub(crate) fn call(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option
     Some(vec![Instruction::new_with_bytes(program, &text, Vec::new())])
 }
 
-/// Picks a key whose account exists. Many do not, because most deployments fail and buffers get used up.
+/// Picks one of `keys` whose account exists. Many do not, because deployments often fail or close their buffer.
 pub(super) fn existing(keys: &[Pubkey], rng: &mut ChainRng, bank: &Bank) -> Option<Pubkey> {
     (0..20).filter_map(|_| rng.pick(keys)).find(|key| bank.account(key).is_some())
 }

@@ -37,7 +37,7 @@ pub(crate) fn change(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Opti
     }])
 }
 
-/// Returns the first instruction and the blockhash for a durable nonce transaction.
+/// Returns the advance-nonce instruction and the nonce value that a durable nonce transaction needs.
 pub(crate) fn use_nonce(world: &World, rng: &mut ChainRng, bank: &Bank) -> Option<(Instruction, Hash)> {
     let nonce = rng.pick(&world.nonces)?;
     let data = read(bank, &nonce)?;

@@ -79,7 +79,7 @@ pub(crate) fn abandon(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Opt
     Some(leaving.take(STAKES_IN_ONE_MAX).collect())
 }
 
-/// Writes to deactivated stake accounts before the rewards of their last epoch are paid.
+/// Generates 1-lamport transfers to deactivated stake accounts, so that they change before their last reward is paid.
 pub(crate) fn touch_ended(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let payer = world.payer(rng);
     let ended =
@@ -99,7 +99,7 @@ fn authorities(bank: &Bank, account: &Pubkey) -> Option<(Pubkey, Pubkey)> {
     state.authorized().map(|authorized| (authorized.staker, authorized.withdrawer))
 }
 
-/// The most stake accounts, newest first, that an instruction generator scans. Some chains have thousands.
+/// How many of the newest stake accounts an instruction generator searches, because some chains have thousands.
 const SCANNED_MAX: usize = 100;
 /// The most stake accounts that fit into one transaction.
 const STAKES_IN_ONE_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! Address lookup tables, and the transactions that use them.
+//! Generates random instructions for address lookup tables, and picks tables for transactions to use.
 
 use {
     crate::{rng::ChainRng, world::World},

@@ -1,4 +1,4 @@
-//! Generates token mints, accounts and transfers. The few instructions are encoded here (spl-token instruction.rs).
+//! Generates SPL Token mints, accounts and transfers. It encodes the instructions itself (spl-token instruction.rs).
 
 use {
     crate::{
@@ -11,7 +11,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Creates a mint or a token account, which the first payer owns.
+/// Generates instructions that create a mint or a token account, owned by the random chain's first fee payer.
 pub(crate) fn create(world: &mut World, rng: &mut ChainRng, bank: &Bank) -> Option<Vec<Instruction>> {
     let (from, new, owner) = (world.payer(rng), world.new_key(), world.payers[0]);
     let new_account =

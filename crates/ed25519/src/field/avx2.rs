@@ -1,7 +1,7 @@
-//! The AVX2 backend, which holds four field elements.
+//! The AVX2 field arithmetic for ed25519, on four field elements at once.
 //!
-//! An element has ten limbs of alternately 26 and 25 bits, with one vector for each limb. A carried limb is at most
-//! 1.01 times its nominal maximum. Sums and differences are not carried.
+//! An element has ten limbs of alternately 26 and 25 bits, with one vector for each limb. After carry propagation a
+//! limb exceeds that range by at most 1 %. Addition and subtraction do not propagate carries.
 
 use {
     super::{Number, field, reduced},
@@ -229,7 +229,7 @@ fn scaled<const TIMES: i64>(digit: __m256i) -> __m256i {
     _mm256_mul_epu32(digit, _mm256_set1_epi64x(TIMES))
 }
 
-/// Returns `digits` unchanged, but hides their values from the optimizer.
+/// Returns `digits` unchanged but hidden from the optimizer, which would otherwise emit slower 64-bit multiplications.
 #[target_feature(enable = "avx2")]
 #[inline]
 fn opaque<const N: usize>(mut digits: [__m256i; N]) -> [__m256i; N] {

@@ -74,7 +74,7 @@ impl IfmaField {
         self.minus(other)
     }
 
-    /// Multiplies lane by lane. The high half of a limb product starts at bit 52, so it counts twice in the next limb.
+    /// Multiplies lane by lane. IFMA splits products at bit 52, but limbs have 51 bits, so high halves are doubled.
     #[target_feature(enable = "avx512ifma")]
     #[inline]
     fn times(&self, other: &Self) -> Self {
@@ -94,7 +94,7 @@ impl IfmaField {
         folded(sums)
     }
 
-    /// Squares each lane. It adds the partial products that count four times first, then twice, then once.
+    /// Squares each lane. Partial products need factors of 4, 2 or 1, so the sum is doubled between those groups.
     #[target_feature(enable = "avx512ifma")]
     #[inline]
     fn square(&self) -> Self {
@@ -140,7 +140,7 @@ fn double(sums: &mut [__m512i; 10]) {
     }
 }
 
-/// Reduces ten limbs of up to 56 bits to five carried ones. Terms above 2^255 wrap around with a factor of 19.
+/// Reduces a product's ten limbs of up to 56 bits to five limbs, using 2^255 ≡ 19, and propagates carries.
 #[target_feature(enable = "avx512ifma")]
 #[inline]
 fn folded(sums: [__m512i; 10]) -> IfmaField {
@@ -154,7 +154,7 @@ fn folded(sums: [__m512i; 10]) -> IfmaField {
     carried(digits)
 }
 
-/// Returns `digit` unchanged, but hides its value from the optimizer.
+/// Returns `digit` unchanged but hidden from the optimizer, which would otherwise emit a slower 64-bit multiplication.
 #[target_feature(enable = "avx512ifma")]
 #[inline]
 fn opaque(mut digit: __m512i) -> __m512i {
@@ -223,7 +223,7 @@ mod tests {
         }
     }
 
-    /// Tests limbs that are all at their upper bound, which random signatures never produce.
+    /// IFMA field arithmetic must agree with AVX2 for extreme limb values, which random signatures never produce.
     #[test]
     fn simd_backend_needs_avx512ifma_digits_at_their_limits_give_what_the_other_vectors_give() {
         assert!(IfmaField::is_available(), "this processor lacks the instructions");

@@ -11,7 +11,7 @@ use {
 pub trait Limbs<const N: usize, const L: usize>: Field<N> {
     const WIDTHS: [u32; L];
 
-    /// Returns the largest value of limb `index` in a sum of `terms` reduced ("short") elements.
+    /// Returns the largest value of limb `index` in a sum of `terms` field elements whose carries were propagated.
     fn limb_max(index: usize, terms: u64) -> u64;
     fn from_limbs(lanes: [[u64; L]; N]) -> Self;
     fn to_limbs(&self) -> [[u64; L]; N];
@@ -83,8 +83,8 @@ fn check_conversions<F: Limbs<N, L>, const N: usize, const L: usize>() {
     }
 }
 
-/// Returns every operand whose limbs are 0 or at their bound, paired with the extremes of the other operand, and
-/// then pseudo-random pairs whose limbs lie at the bound or where a carry begins.
+/// Returns operand pairs that are likely to overflow a field operation: first those whose limbs are each 0 or at their
+/// maximum, then pseudo-random ones with limbs near the maximum or near the value that causes a carry.
 fn operand_pairs<F: Limbs<N, L>, const N: usize, const L: usize>(terms: &Terms) -> Vec<([u64; L], [u64; L])> {
     let corner = |mask: usize, terms| array::from_fn(|index| F::limb_max(index, terms) * (mask >> index & 1) as u64);
     let all = (1 << L) - 1;

@@ -17,7 +17,7 @@ impl UpdateParent {
 }
 
 impl Footer {
-    /// Serializes the footer as a block component. All lengths fit: verified certificates have a few thousand voters.
+    /// Serializes the footer as a block component. Its certificates must be verified, so that their lengths fit.
     pub fn to_component(&self) -> Vec<u8> {
         let mut data = vec![VERSION];
         data.extend(self.bank_hash.to_bytes());
@@ -100,7 +100,7 @@ mod tests {
     };
 
     proptest! {
-        /// Includes bitmaps of more than 127 bytes, whose `short_vec` length takes two bytes.
+        /// Footers must parse back unchanged, even if a signer bitmap is so long that its length takes two bytes.
         #[test]
         fn what_is_written_is_read(
             signers in proptest::collection::vec(any::<u8>(), 0..600), has in any::<[bool; 4]>(), agent in any::<[u8; 9]>()

@@ -33,7 +33,7 @@ impl Program {
         program
     }
 
-    /// Returns a program that would call the syscall if it ran. Deploying it requires the syscall to be registered.
+    /// Returns a test program that calls `syscall`, so that its deployment fails unless that syscall is registered.
     pub(super) fn naming(syscall: &'static str) -> Self {
         let mut program = Self::new();
         program.syscall(syscall, &[]);
@@ -77,7 +77,7 @@ impl Program {
         self.emit(ebpf::CALL_IMM, 0, 0, 0, -1);
     }
 
-    /// Emits a call of one of two syscalls, chosen by the first instruction data byte. Both branches are equally long.
+    /// Emits code that calls syscall `first` if instruction data byte 0 is 0, else `second`, in equally many steps.
     pub(super) fn either_syscall(&mut self, [first, second]: [(&'static str, &[u64]); 2]) {
         /// The SBPF instruction slots in one syscall branch: five arguments of two slots each, the call and a jump.
         const PATH_SLOTS: i16 = 12;
@@ -102,7 +102,7 @@ impl Program {
         self.syscall("sol_set_return_data", &[MM_HEAP_START, len]);
     }
 
-    /// Returns the compute units that the program uses on success, without syscalls other than one `return_heap`.
+    /// Returns the compute units of the program's SBPF instructions plus one `return_heap`, but of no other syscall.
     pub(super) fn own_units(&self) -> u64 {
         self.steps + EPILOGUE_STEPS + RETURN_DATA_UNITS
     }
@@ -265,7 +265,7 @@ pub(super) struct Record {
     pub(super) data: u64,
 }
 
-/// Returns each account's VM addresses in a program's input, given its key and data length. Duplicates share them.
+/// Computes each account's VM addresses in a program's serialized input from the accounts' keys and data lengths.
 pub(super) fn records(accounts: &[(Pubkey, usize)]) -> Vec<Record> {
     const REALLOC_SPACE: usize = 10_240;
     let (mut records, mut start) = (Vec::<Record>::new(), MM_INPUT_START + 8);

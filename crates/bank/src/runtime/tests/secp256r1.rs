@@ -273,7 +273,7 @@ fn all_inputs_are_read_before_any_is_judged_and_the_result_is_mapped_last() {
     assert_eq!(returned(DECOMPRESS, &[curve, invalid, UNMAPPED]), Ok(1));
 }
 
-/// With direct mapping an account's data is shared with the bank until the first write.
+/// A curve syscall may write its result over its input in account data, which direct mapping copies on the first write.
 #[test]
 fn the_result_may_overwrite_an_input_in_an_account() {
     let reference = Reference::new();

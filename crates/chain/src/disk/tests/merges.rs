@@ -84,7 +84,8 @@ fn files_that_a_restart_could_fall_behind_are_not_merged() {
     assert_eq!(writer.disk().read().runs.len(), 1 + 24);
 }
 
-/// Searches two days' 5,000 index files. They have a tenth of the real signatures, which saves at most one read each.
+/// Counts the disk reads to look up an absent signature in 5,000 index files (two days), before and after merging. The
+/// files are a tenth of their real size, which understates the count by at most one read per file.
 #[test]
 #[ignore = "it is a benchmark, which ci/bench/blocks runs"]
 fn benchmark_an_unknown_signature_in_two_days_of_history() {

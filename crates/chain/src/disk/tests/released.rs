@@ -1,5 +1,5 @@
-//! Tests that a transaction history from a released version is fully readable. A node writes an index file only after
-//! 4,096 blocks, so `testdata/dad03e48` was written by `record` below, with that version's code.
+//! Tests that a transaction history written by a released version is still readable. `record` below, built with that
+//! version, wrote `testdata/dad03e48`, because a real node would need 4,096 blocks to produce an index file.
 
 use {super::*, std::process::Command};
 

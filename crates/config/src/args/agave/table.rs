@@ -1,4 +1,4 @@
-//! Lists the flags of `agave-validator run` that Tandem ignores or refuses. The book's page is generated from this.
+//! Lists the `agave-validator run` flags that Tandem ignores or refuses. A page of the manual is generated from this.
 
 use super::{FlagOutcome, Group};
 

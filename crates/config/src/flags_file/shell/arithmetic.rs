@@ -57,7 +57,7 @@ impl Shell {
     }
 }
 
-/// Parses a number that has no leading zero, which would make it octal.
+/// Parses a decimal number. Returns `None` if it has a leading zero, because bash would read it as octal.
 pub(super) fn decimal(text: &str) -> Option<i64> {
     text.parse().ok().filter(|number: &i64| number.to_string() == text)
 }

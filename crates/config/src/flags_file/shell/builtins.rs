@@ -66,7 +66,7 @@ impl Shell {
         }
     }
 
-    /// Returns the value that a shell assignment gives its variable, and sets the current line for messages.
+    /// Returns the value of a shell assignment, and makes its line the one that error messages refer to.
     fn assigned_value(&mut self, assignment: &Assignment) -> Value {
         self.place = self.script.first_line(&assignment.loc);
         self.assigned_words(assignment).map_or_else(Value::Unknown, |words| Value::Words(words.into()))
@@ -279,7 +279,7 @@ impl Shell {
         }
     }
 
-    /// Evaluates `unset`, and the commands that give variables a value from outside the script.
+    /// Evaluates `unset`, and builtins such as `mapfile` that set variables to values that are known only at run time.
     fn overwrite(&mut self, command: &str, arguments: &[Field]) -> Outcome {
         let unknown = self.place.unknown(format!("they use a variable that `{command}` sets"));
         for field in arguments {
@@ -304,7 +304,7 @@ impl Shell {
         Ok(None)
     }
 
-    /// Marks all shell variables as unknown, and warns the operator that the validator's environment may be affected.
+    /// Makes all shell variables unknown after a line that may set any of them, and notes that line for the operator.
     pub fn forget_all(&mut self, cause: &UnknownValue) -> Result<(), Failure> {
         self.spend(self.state.size())?;
         self.state.forget_all(&UnknownValue { program: None, ..cause.clone() });

@@ -1,5 +1,5 @@
-//! Evaluates shell conditions that compare known strings or numbers. A file test may give another result when the
-//! validator next starts, so it is evaluated only if `Access::answers_here` allows it.
+//! Evaluates a start script's conditions that compare known strings or numbers. A file test such as `-f` stays
+//! undecided unless `Access::answers_here` is set, because the files may differ when the validator next starts.
 
 use {
     super::{DEPTH_MAX, Shell, arithmetic::decimal, expansion::Part},
@@ -49,7 +49,7 @@ impl Shell {
         }
     }
 
-    /// Decides whether a value matches a pattern that is plain text, with or without a `*` at either end.
+    /// Matches a value against a shell glob. Only plain text with an optional `*` at either end can be decided.
     pub(super) fn matches(&mut self, value: Option<&str>, pattern: &str) -> Option<bool> {
         if pattern == "*" {
             return Some(true);

@@ -10,11 +10,11 @@ use {
 /// A part of a shell word after expansion, and before word splitting.
 pub(super) enum Part {
     Quoted(String),
-    /// Unquoted text of the script itself, which is not split.
+    /// Unquoted literal text in a shell word. Word splitting does not apply to it.
     Literal(String),
-    /// The result of an unquoted expansion.
+    /// The result of an unquoted expansion such as `$FLAGS`, which the shell splits into words at white space.
     Split(String),
-    /// The start of an array's element. All but the first one start a new word.
+    /// The start of one element in an expanded `$@` or `${a[@]}`. Each element after the first begins a new word.
     Element {
         place: Location,
         is_first: bool,
@@ -223,7 +223,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Looks up a shell parameter. `has_default` says that the script expects it to be missing.
+    /// Looks up a shell variable or argument. `has_default` means that the script has a fallback, as in `${X:-y}`.
     fn lookup(&mut self, raw: &str, parameter: &Parameter, has_default: bool) -> Result<Lookup, UnknownValue> {
         let (name, index) = match parameter {
             Parameter::Named(name) => (name.as_str(), 0),
@@ -283,7 +283,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Returns `$IFS`. Only white space is supported as a separator.
+    /// Returns the shell's word separators, `$IFS`. Fails if they include anything but white space.
     fn separators(&self) -> Result<String, UnknownValue> {
         match self.state.get("IFS", &self.place) {
             Value::Unset => Ok(" \t\n".to_owned()),
@@ -364,8 +364,8 @@ fn expanded(text: &str, context: Context) -> Part {
     }
 }
 
-/// Returns the output of a command substitution that is known without running it: a comment in backticks, which scripts
-/// use within a continued command, or a lookup of the validator binary's path.
+/// Returns the output of the two kinds of command substitution that need not be run: nothing for one that holds only a
+/// comment, and the program's name for `which agave-validator` or `command -v agave-validator`.
 fn known_output(command: &str) -> Option<&str> {
     if command.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
         return Some("");
@@ -374,7 +374,7 @@ fn known_output(command: &str) -> Option<&str> {
     Some(program).filter(|program| !program.contains([' ', '$', '/']) && is_validator(program))
 }
 
-/// Marks an unknown word such as `"$BIN/agave-validator"` as the validator, because its folder changes no flag.
+/// Records that a word like `"$BIN/agave-validator"` names the validator binary, although `$BIN` is unknown.
 fn with_program(unknown: UnknownValue, raw: &str) -> UnknownValue {
     if is_variable_name(raw.trim_matches(['"', '$', '{', '}'])) {
         return unknown;

@@ -30,8 +30,8 @@ pub fn is_validator(name: &str) -> bool {
 }
 
 impl Shell {
-    /// Evaluates a call of an external program. `is_service` says that it comes from `exec` or systemd's `ExecStart=`,
-    /// so that it must lead to the validator.
+    /// Evaluates a script's call of an external program, to see whether it starts the validator. It must do so if
+    /// `is_service` is set, which means that the call is an `exec` or a systemd unit's `ExecStart=`.
     pub fn run_program(&mut self, fields: &[Field], place: &Location, is_service: bool) -> Outcome {
         self.place = place.clone();
         self.subshell(|shell| {

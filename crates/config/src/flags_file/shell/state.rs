@@ -9,9 +9,9 @@ use {
     },
 };
 
-/// The script's arguments are kept as a variable of this name.
+/// The name of the pseudo-variable in which the script reader keeps a shell script's arguments.
 pub const ARGUMENTS: &str = "@";
-/// The working folder is kept as a variable of this name.
+/// The name of the pseudo-variable in which the script reader keeps a shell script's working folder.
 pub const FOLDER: &str = ".";
 /// The name of the pseudo-variable that is set while `set -a` exports every assignment.
 pub const EXPORT_ALL: &str = "-a";
@@ -25,7 +25,7 @@ const PRESET: &str = "CREDENTIALS_DIRECTORY CACHE_DIRECTORY CONFIGURATION_DIRECT
 #[derive(Clone, Debug)]
 pub enum Value {
     Unset,
-    /// The script has not set the variable, and whoever starts the script may have.
+    /// The script has not set the variable, but may inherit it from its environment.
     Inherited,
     /// A known value, as the elements of a shell array. A scalar variable has one element.
     Words(Rc<[Word]>),
@@ -51,7 +51,7 @@ impl Value {
         }
     }
 
-    /// Merges a variable's value from another branch, making it unknown if they differ. Returns whether it changed.
+    /// Makes a shell variable unknown if another branch gives it a different value. Returns whether `self` changed.
     fn merge(&mut self, other: &Self, name: &str, cause: &Location) -> bool {
         let texts = |words: &[Word]| words.iter().map(|word| word.text.clone()).collect::<Vec<_>>();
         let unknown = match (&*self, other) {
@@ -136,7 +136,7 @@ impl State {
         self.variables.insert(name.to_owned(), variable);
     }
 
-    /// Puts back a variable that was saved earlier, or removes it if there was none.
+    /// Restores a shell variable to a saved value, or removes it if `variable` is `None`.
     pub fn restore(&mut self, name: String, variable: Option<Variable>) {
         match variable {
             Some(variable) => self.variables.insert(name, variable),
@@ -144,7 +144,7 @@ impl State {
         };
     }
 
-    /// Makes every variable unknown, after something that may have set any of them.
+    /// Marks every shell variable as unknown, after a command that may have set any of them.
     pub fn forget_all(&mut self, cause: &UnknownValue) {
         self.others = Value::Unknown(cause.clone());
         for (name, variable) in &mut self.variables {
@@ -178,7 +178,8 @@ impl State {
         self.export(FOLDER, folder, place);
     }
 
-    /// Merges the variables of another branch, which split off at line `cause`. Returns whether any state changed.
+    /// Joins two paths through a script that split at line `cause`. Variables that differ between them become unknown.
+    /// Returns whether `self` changed.
     pub fn merge(&mut self, other: &Self, cause: &Location) -> bool {
         if !other.is_reached {
             return false;

@@ -12,9 +12,9 @@ use {
 };
 
 const BYTES_MAX: usize = 128 << 10;
-/// Limits the brackets and keywords that can open a nested part, and with them the depth of the parser's recursion.
+/// The most opening brackets and keywords in a start script. This bounds the recursion depth of the shell parser.
 const OPENERS_MAX: usize = 2_000;
-/// The nesting limit of shell commands. Parse time can double with each level, and grows even faster within a word.
+/// The deepest allowed nesting of shell commands in a start script, because parse time can double with each level.
 const COMMAND_DEPTH_MAX: usize = 12;
 const WORD_DEPTH_MAX: usize = 6;
 
@@ -23,9 +23,9 @@ pub struct Script {
     /// The script lines that start with a flag but continue no command, as after a missing backslash.
     pub lost_lines: Vec<Location>,
     origin: Location,
-    /// Whether the script is a file. Otherwise it is an `eval` or `bash -c` argument, located wholly at `origin`.
+    /// Whether the script is a file. If it is an argument of `eval` or `bash -c`, messages cite that command's line.
     is_file: bool,
-    /// The end index and the line of each word. The syntax tree has no lines for the elements of an array.
+    /// The end offset and line number of each word, kept because the parser gives array elements no line numbers.
     words: Vec<(usize, usize)>,
 }
 
@@ -35,7 +35,7 @@ impl Script {
         Self { commands: Vec::new(), lost_lines: Vec::new(), origin: origin.clone(), is_file: false, words: Vec::new() }
     }
 
-    /// Parses a script. One that is too large or has a syntax error is refused with its line.
+    /// Parses a shell script. Fails with the file and line if the script is too large or has a syntax error.
     pub fn parse(origin: &Location, text: &str, is_file: bool) -> Result<Self, Failure> {
         let mut script = Self { is_file, ..Self::empty(origin) };
         let last_line = text.lines().count().max(1);
@@ -157,7 +157,8 @@ pub fn pieces_of(word: &str) -> Option<Vec<WordPieceWithSource>> {
     word::parse(word, &ParserOptions::default()).ok()
 }
 
-/// Returns a token's first line. It counts back from the end, since the start lies before any line continuation.
+/// Returns the line on which a shell token begins. It is computed from the token's end, because after a backslash
+/// continuation the parser puts the token's start on the previous line.
 fn line_of(text: &str, location: &TokenLocation) -> usize {
     location.end.line.saturating_sub(text.matches('\n').count()).max(1)
 }

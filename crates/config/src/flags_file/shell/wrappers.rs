@@ -2,7 +2,7 @@
 
 use crate::flags_file::word::{Field, text_of};
 
-/// The known wrapper programs, each with its options that take a separate value, and its number of own operands.
+/// Programs like `sudo` that run a command: the name, the options with a value, and the operands before the command.
 const WRAPPERS: [(&str, &str, usize); 24] = [
     ("authbind", "--depth", 0),
     ("chpst", "-u -U -o -n -m", 0),

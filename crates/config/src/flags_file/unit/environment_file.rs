@@ -16,7 +16,7 @@ struct Reader<'a> {
     line: usize,
 }
 
-/// Returns the assignments in their order. Like systemd, it drops all other lines, `export NAME=…` among them.
+/// Returns an environment file's assignments in order. Like systemd, it ignores other lines, even `export A=…`.
 pub fn variables(text: &str) -> Vec<Variable> {
     let mut reader = Reader { letters: text.chars().peekable(), line: 1 };
     let mut variables = Vec::new();

@@ -123,7 +123,7 @@ pub fn home_of(user: &str) -> Option<String> {
     record.get(5).map(|home| (*home).to_owned())
 }
 
-/// Lists a systemd unit's drop-in files in the order in which they apply. A copied unit has only those next to it.
+/// Lists a systemd unit's drop-ins in order. For a unit that is not installed, only its own folder is searched.
 fn drop_ins(file: &Path, name: &str, origin: &Location) -> Result<Vec<PathBuf>, Failure> {
     let system = SYSTEM_FOLDERS.map(Path::new);
     let installed: Vec<PathBuf> =
