@@ -7,7 +7,7 @@ use {
     tandem_node_state::NodeState,
 };
 
-/// Returns the exit reason for a chain that is unsupported, and records whether an upgrade is needed.
+/// Formats the exit message for a chain that this version cannot replay, and records whether an upgrade is needed.
 pub fn exit_reason(node_state: &NodeState, what: impl Display, unsupported: &UnsupportedChain) -> String {
     match unsupported {
         // This version supports Alpenglow, and can start from a snapshot taken after the migration.
@@ -19,7 +19,7 @@ pub fn exit_reason(node_state: &NodeState, what: impl Display, unsupported: &Uns
     format!("{what}: {unsupported}")
 }
 
-/// Changes the role machine's exit status `Refused` to `CannotFollow` if this version lacks the cluster's rules.
+/// Turns the exit status `Refused` into `CannotFollow` if the node exits because it needs an upgrade to replay blocks.
 pub fn exit_failure(node_state: &NodeState, reason: Failure) -> Failure {
     match reason.status {
         Status::Refused if node_state.lacks_rules.load(Relaxed) => Failure { status: Status::CannotFollow, ..reason },

@@ -22,7 +22,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The newest root that is fully on disk. The accounts stage advances it regularly, and two other stages on demand.
+/// The newest root whose blocks, transaction history and accounts are all on disk. Stages advance it by flushing.
 pub struct DurablePoint {
     forks: Arc<Forks>,
     node_state: Arc<NodeState>,
@@ -46,7 +46,7 @@ impl DurablePoint {
         Self { synced: Mutex::new(forks.root()), forks, node_state, blockstore, history_bell, write_cache_bytes_max }
     }
 
-    /// Makes the newest root durable, and waits for that.
+    /// Writes blocks, transaction history and accounts to disk up to the newest root, and blocks until that is done.
     pub fn advance(&self) -> Result<(), StoreError> {
         let mut synced = self.synced.lock().unwrap_or_else(PoisonError::into_inner);
         let flushed = std::cell::Cell::new(*synced);
@@ -62,7 +62,7 @@ impl DurablePoint {
         Ok(())
     }
 
-    /// Makes the last root durable after the stages have stopped, and saves what makes the next start fast.
+    /// Flushes the last root at shutdown and closes the accounts store cleanly, so that the next startup is fast.
     pub fn close(&self) {
         if let Err(error) = self.advance().and_then(|()| self.forks.accounts().rooted().close()) {
             tracing::warn!("the next start replays the newest roots, because their accounts are not written: {error}");
@@ -84,7 +84,7 @@ impl DurablePoint {
         self.forks.accounts().rooted().write_stats().unflushed_bytes
     }
 
-    /// Syncs the blockstore and transaction history up to `root`. Errors are only reported, as accounts need neither.
+    /// Syncs the blockstore and transaction history up to `root`. An error is logged, and stops no accounts flush.
     fn sync_blocks(&self, from: Slot, root: Slot) {
         if let Err(error) = self.blockstore.sync(from..=root) {
             tracing::error!(root, "a power cut could take blocks out of the blockstore: {error}");
@@ -105,8 +105,9 @@ impl DurablePoint {
     }
 }
 
-/// The unflushed slots that trigger a flush, which bounds replay at startup. The blockstore keeps several times more.
+/// The number of unflushed slots that triggers an accounts flush. A restart must replay the unflushed slots, so the
+/// blockstore keeps several times as many.
 const SLOTS_MAX: Slot = 300;
-/// How long an accounts flush waits for the transaction history to reach the disk. A validator can do without it.
+/// How long an accounts flush waits for the transaction history to reach the disk, before it goes ahead anyway.
 const HISTORY_WAIT_MAX: Duration = Duration::from_secs(5);
 const HISTORY_POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -1,4 +1,4 @@
-//! Holds the settings of block production that several stages read, and what they know of the block engine and BAM.
+//! Holds the block production settings that several stages share, and the status of the block engine and BAM sessions.
 
 use {
     crate::{config::LeaderConfig, multicast::Groups},
@@ -22,17 +22,17 @@ use {
 
 #[derive(Default)]
 pub struct LeaderContext {
-    /// Jito's tip programs. The node cranks them, and can take bundles, only if this is set.
+    /// Jito's tip programs. If this is `None`, the node sends no tip crank transactions and accepts no bundles.
     pub tips: Option<TipPrograms>,
     pub builder_percent_max: u64,
     pub ignores_multicast_routes: bool,
-    /// The time over which a block is filled. The admin socket can change this and the next four fields.
+    /// The time over which a block's transactions are paced. Admin commands can change this and the next four fields.
     pub pacing_fill_time: ArcSwapOption<Duration>,
     servers: [ArcSwapOption<EngineChoice>; 2],
     pub own_shred_receivers: ArcSwap<Vec<SocketAddr>>,
     pub retransmit_shred_receivers: ArcSwap<Vec<SocketAddr>>,
     stake_overrides: ArcSwap<HashMap<Pubkey, u64>>,
-    /// The identity that the producer stage makes blocks for, and its signing permit, which becomes invalid by itself.
+    /// The identity that we produce blocks for, and the permit that says whether this machine may still sign for it.
     pub owner: ArcSwapOption<(Pubkey, Permit)>,
     /// The last slot that the identity's previous owner still produces after a planned handover.
     pub leads_after: AtomicU64,
@@ -42,7 +42,7 @@ pub struct LeaderContext {
     pub priority_floor: AtomicU64,
     /// Wakes the block engine stage.
     pub bell: Doorbell,
-    /// The block engine or BAM session that supplies our blocks. The block engine stage writes this and `multicast`.
+    /// The Jito session that supplies transactions for our blocks. The block engine stage writes this and `multicast`.
     pub supplier: ArcSwapOption<Supplier>,
     pub multicast: ArcSwapOption<Groups>,
     sessions: [Mutex<SessionFacts>; 2],
@@ -76,7 +76,7 @@ pub struct SessionFacts {
 }
 
 impl EngineChoice {
-    /// Reads the URL of BAM, or says why it cannot be used.
+    /// Parses the operator's BAM URL, or returns why BAM cannot be used.
     pub fn of_bam(url: &str, has_tip_flags: bool) -> Result<Self, &'static str> {
         let url = EngineUrl::of_bam(url)?;
         has_tip_flags.then_some(Self { url, chooses_region: true }).ok_or("BAM needs the four tip flags")
@@ -127,7 +127,7 @@ impl LeaderContext {
         Ok(())
     }
 
-    /// Returns the stake by which the TPU admits `peer`. An override replaces its stake on chain, in the total too.
+    /// Returns the stake of `peer` and the total stake for the TPU's stake-weighted QoS, with stake overrides applied.
     pub fn stake_of(&self, peer: &Pubkey, on_chain: impl Fn(&Pubkey) -> u64, total_on_chain: u64) -> Stake {
         let overrides = self.stake_overrides.load();
         let replace =
@@ -163,7 +163,7 @@ impl LeaderContext {
         self.sessions[service as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the addresses at which BAM takes our transactions and forwarded ones, while it supplies our blocks.
+    /// Returns BAM's TPU and TPU forwards addresses while BAM supplies the transactions for our blocks.
     pub fn bam_tpu(&self) -> Option<[SocketAddr; 2]> {
         self.supplier.load().as_ref()?.terms.tpu
     }
@@ -182,8 +182,8 @@ impl LeaderContext {
         })
     }
 
-    /// Formats the tip settings that both machines of a failover pair should share, or nothing if there are none. The
-    /// block engine's URL is left out, because it may differ between two cities.
+    /// Formats the Jito tip settings that both machines of a failover pair should share, or "" if there are none. The
+    /// block engine's URL is left out, because machines in different cities may use different ones.
     pub fn tip_flags(&self) -> String {
         let Some(tips) = self.tips.map(|programs| programs.config) else { return String::new() };
         format!(

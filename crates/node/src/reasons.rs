@@ -50,7 +50,7 @@ mod tests {
         tandem_types::Pubkey,
     };
 
-    /// A `reason` label that its metric does not list would not be counted.
+    /// Checks that the metrics declare every `reason` label of this module, since an undeclared one is not counted.
     #[test]
     fn each_reason_has_its_count() {
         let metrics = Metrics::default();

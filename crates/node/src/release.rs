@@ -1,4 +1,4 @@
-//! Logs each vote and own shred before it is sent (`--release-log`). The first vote also ends a cluster's bootstrap.
+//! Writes each vote and each shred of our blocks to `--release-log` before it is sent, for the double-signing audit.
 
 use {
     std::{

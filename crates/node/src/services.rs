@@ -36,7 +36,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// Starts the services. This must precede any claim of the identity, because one of their ports may be taken.
+    /// Starts RPC and the other servers. Binding a port can fail, so this must run before the identity is claimed.
     pub fn start(process: &Process, early: &EarlyServices, chain: &LoadedChain, node: &Node) -> Result<Self, Failure> {
         let Process { config, runtime, files, .. } = process;
         let (node_state, store, root) = (&node.shared.node_state, &chain.store, chain.start.root.slot());

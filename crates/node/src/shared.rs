@@ -1,4 +1,4 @@
-//! The state and services that most stages use besides their links.
+//! Defines `Shared`, the handles that most of the node's stages need, such as the node state and the clock.
 
 use {
     crate::{

@@ -55,7 +55,7 @@ const IGNORED: [libc::c_int; 8] = [
 
 /// The link that carries exit requests to the role stage. It is set before the identity can be claimed.
 static ROLE: OnceLock<BlockingSender<RoleInput>> = OnceLock::new();
-/// Replaces the usual response to a signal that ends the process.
+/// A handler that, if set, runs on SIGINT, SIGTERM and the like instead of the usual exit.
 static ON_END: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
 static IS_ASKED_TO_END: AtomicBool = AtomicBool::new(false);
 /// The callback that reloads the etcd certificates on SIGHUP.
@@ -88,7 +88,7 @@ pub fn answer() -> Result<(), Failure> {
         .map_err(|error| Failure::failed(format!("starting the signal thread: {error}")))
 }
 
-/// Makes the process name the accounts disk before it dies of SIGBUS, which an unreadable page of the index raises.
+/// Installs a SIGBUS handler that points to the accounts disk, as a read error in its mapped index raises SIGBUS.
 pub(crate) fn explain_bus_errors(accounts: &Path) {
     static MESSAGE: OnceLock<String> = OnceLock::new();
     extern "C" fn explain(signal: libc::c_int) {

@@ -1,4 +1,4 @@
-//! Runs stages. A stage is a thread that steps until it is idle, and then waits for its doorbell or its deadline.
+//! Runs the node's pipeline stages. Each is a thread that works until it is idle, then sleeps until woken or due.
 
 use {
     std::{
@@ -19,11 +19,11 @@ use {
 pub enum Progress {
     /// The stage may have more work, and is stepped again at once.
     Busy,
-    /// The stage has no work until this deadline, if any, or until its doorbell rings.
+    /// The stage has no work until this deadline, if any, or until another thread wakes it.
     Idle(Option<MonoTime>),
 }
 
-/// A part of the node's pipeline that reads links, feeds state machines and performs their effects.
+/// A thread of the node's pipeline. It feeds channel input to state machines, and performs the I/O they ask for.
 pub trait Stage: Send {
     fn step(&mut self, now: MonoTime) -> Result<Progress, Failure>;
 

@@ -1,4 +1,4 @@
-//! The node's stages. Each owns its ends of the links, and the state machines or stores that it drives.
+//! The node's pipeline stages. Each is a thread that owns its channel ends, and its state machines or databases.
 
 pub(crate) mod account_index;
 pub(crate) mod accounts;

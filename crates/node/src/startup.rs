@@ -1,4 +1,4 @@
-//! Prepares a start: the thread pools, the vote store and the chain. Nothing here announces or claims the identity.
+//! Starts the thread pools, opens the vote store and loads the first bank, without announcing or claiming the identity.
 
 mod announce;
 pub mod chain;
@@ -101,7 +101,7 @@ pub struct LoadedChain {
 }
 
 impl LoadedChain {
-    /// Downloads what is missing, loads the first bank, and checks the settings against it.
+    /// Downloads the genesis and snapshots if needed, loads the first bank, and checks the settings against it.
     pub fn load(
         Process { config, runtime, .. }: &Process,
         progress: &Startup,

@@ -1,8 +1,8 @@
-//! Declares every link between stages: its items, its capacity, its writers, and what each writer does when it is full.
+//! Declares every link (bounded channel) between stages: its items, capacity, writers, and behaviour when it is full.
 //!
-//! Packets and hints are dropped and counted, because the network or the next poll repeats them. Commands wait for
-//! room. Replies never wait and have their own room, because the requester may be waiting for the replier. `cargo xtask
-//! tidy` reads the tables below, and fails if stages could wait for each other in a cycle.
+//! Packets and hints are dropped and counted, because the network or the next poll repeats them. Commands block until
+//! there is room. Replies use reserved room and never block, because the requester may be blocked on the replier.
+//! `cargo xtask tidy` reads the tables below, and fails if stages could wait for each other in a cycle.
 //!
 //! `GET /metrics` shows each link's queue length, how often a sender had to wait, and how many items were dropped.
 
@@ -25,7 +25,7 @@ use {
     tandem_rpc::Submission,
 };
 
-/// The doorbell of each stage. Every link into a stage rings it to wake the stage.
+/// The wake-up signal (doorbell) of each stage's thread. Sending on any channel into a stage triggers it.
 #[derive(Default)]
 pub struct Bells {
     pub gossip: Doorbell,
@@ -33,7 +33,7 @@ pub struct Bells {
     pub repair: Doorbell,
     pub replay: Doorbell,
     pub roots: Doorbell,
-    /// The doorbell of the Tower stage, or of the follow stage under Alpenglow.
+    /// Wakes the stage that publishes commitment levels: the Tower stage, or the follow stage under Alpenglow.
     pub vote: Doorbell,
     /// The doorbell that wakes the Votor stage under Alpenglow, or the Tower stage under Tower BFT.
     pub voter: Doorbell,
@@ -47,10 +47,10 @@ pub struct Bells {
     pub forwarding: Doorbell,
     /// The accounts stage's doorbell, which rings only at shutdown.
     pub accounts: Doorbell,
-    /// Wakes the transaction history stage, which otherwise polls, when a sync to disk waits for one of its blocks.
+    /// Wakes the transaction history stage early when an accounts flush is waiting for it to write a block.
     pub history: Doorbell,
     pub snapshots: Doorbell,
-    /// Wakes the block engine stage for its client, or when the identity's owner or the settings change.
+    /// Wakes the block engine stage on input from a Jito server, or when the identity's owner or the settings change.
     pub block_engine: Doorbell,
     /// The doorbell of the earnings stage, which polls for the blocks that this machine has produced.
     pub earnings: Doorbell,
@@ -133,7 +133,7 @@ links! {
     /// The new root whose accounts are to be written, one at a time.
     roots: Arc<Bank>, 1, "roots" => roots;
     vote: ChainInput, 8_192, "vote" => vote;
-    /// Commands for the Votor stage or the Tower stage. Neither ever waits for room in another link.
+    /// Commands for the Votor or the Tower stage. Blocking here cannot deadlock, as neither stage blocks on a send.
     voter: VoterInput, 1_024, "voter" => voter;
     voting: VotingInput, 256, "promise" => voting;
     /// Requests to the vote store, of which one is in flight at a time.
@@ -141,11 +141,11 @@ links! {
     producer: ProducerInput, 1_024, "producer" => producer;
     transactions: VerifiedTransaction, 16_384, "transactions" => producer;
     bundles: SupplierInput, 2_048, "bundles" => producer;
-    /// Inputs to the role stage, also from threads that no stage waits for: admin, signals, etcd watch, background.
+    /// Inputs to the role stage, from other stages and from the admin, signal and etcd threads, which may safely block.
     role: RoleInput, 1_024, "role" => role;
     tpu_packets: tandem_net::TpuPacket, 16_384, "tpu_packets" => tpu;
     tpu_forwards_packets: tandem_net::TpuPacket, 16_384, "tpu_forwards_packets" => tpu;
-    /// Transactions that the other machine of the pair has accepted.
+    /// Transactions that arrived at the failover partner's TPU, and that it relayed to this machine.
     relayed_transactions: tandem_net::TpuPacket, 32_768, "relayed_transactions" => tpu;
     forwards: Forward, 16_384, "forwards" => forwarding;
     /// Tower vote transactions from the UDP vote port.
@@ -170,7 +170,7 @@ outs! {
         /// Other validators' Tower votes from gossip.
         votes: LossySender<ChainInput> => vote,
         duplicates: BlockingSender<ChainInput> => vote,
-        /// Reports of our identity at another address. They repeat as long as that node is alive.
+        /// Reports that another node gossips as our identity. A dropped one is harmless, as they recur while it runs.
         role: LossySender<RoleInput> => role,
     }
     shreds writes ShredsOut {
@@ -183,7 +183,7 @@ outs! {
     }
     repair writes RepairOut {
         shreds: BlockingSender<ShredInput> => shreds,
-        /// Blocks fetched by id. A dropped one is fetched again while it is needed.
+        /// Certified blocks that repair fetched by id. If the channel is full, the block is dropped and fetched again.
         versions: LossySender<ReplayInput> => replay,
         /// Tells Votor of a fetched block. Repair offers the block again if the link is full.
         votor: LossySender<VotorInput> => votor,
@@ -191,17 +191,17 @@ outs! {
     replay writes ReplayOut {
         shreds: BlockingSender<ShredInput> => shreds,
         vote: BlockingSender<ChainInput> => vote,
-        /// Slots to repair. A request is repeated while the slot is missing.
+        /// Slots for repair to fetch. A dropped request is harmless, as it is repeated while the slot is missing.
         repair: LossySender<RepairInput> => repair,
         /// Reports of another process voting as our identity. A dropped one is harmless, as it recurs in the next slot.
         role: LossySender<RoleInput> => role,
         votor: BlockingSender<VotorInput> => votor,
         certificates: LossySender<VotorInput> => votor,
-        /// Frozen banks to build on, one message for each block.
+        /// Frozen banks that the producer may use as the parent of our block, one message for each replayed block.
         producer: ReplySender<ProducerInput> => producer,
         /// Snapshot requests. A dropped one only skips that snapshot.
         snapshots: LossySender<SnapshotRequest> => snapshots,
-        /// Roots to write. The next is sent only after the root stage has replied.
+        /// Rooted banks whose accounts the root stage must store. The next is sent only after that stage has replied.
         roots: ReplySender<Arc<Bank>> => roots,
     }
     roots writes RootsOut {
@@ -211,12 +211,12 @@ outs! {
         gossip: BlockingSender<GossipCommand> => gossip,
     }
     vote writes VoteOut {
-        /// Tower votes to record, with one in flight at a time.
+        /// Our Tower votes, to be recorded in the vote store and then sent. Only one is in flight at a time.
         voting: ReplySender<VotingInput> => voting,
         role: ReplySender<RoleInput> => role,
         /// Resets of the producer's parent bank, at most one for each block that replay has reported.
         producer: ReplySender<ProducerInput> => producer,
-        /// Roots and confirmations of blocks that replay has reported.
+        /// Notices to replay that one of its frozen blocks has become the root or was duplicate-confirmed.
         replay: ReplySender<ReplayInput> => replay,
     }
     voting writes VotingOut {
@@ -253,14 +253,14 @@ outs! {
     votor writes VotorOut {
         /// Finalization and `ParentReady` events. A later event supersedes a dropped one.
         follower: LossySender<ChainInput> => vote,
-        /// Votes to record, a few for each slot.
+        /// Our Alpenglow votes, to be recorded in the vote store and then sent. There are only a few for each slot.
         voting: ReplySender<VotingInput> => voting,
         role: ReplySender<RoleInput> => role,
         /// A few `ParentReady` events for each leader window, and one footer for each block of ours.
         producer: ReplySender<ProducerInput> => producer,
         /// Reports of another process voting as our identity. A dropped one is harmless, as it recurs in the next slot.
         twins: LossySender<RoleInput> => role,
-        /// Blocks to fetch. A request is repeated while the block is missing.
+        /// Blocks for repair to fetch. A dropped request is harmless, as it is repeated while the block is missing.
         repair: LossySender<RepairInput> => repair,
     }
     relay writes RelayOut {

@@ -93,7 +93,8 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     }
 }
 
-/// Forwards signals to the role stage. With etcd, keeps its leader on the voting machine and enables TLS reloads.
+/// Routes exit signals to the role stage, so that it can release the identity. With etcd, also keeps etcd's Raft leader
+/// on the voting machine, and makes SIGHUP reload the TLS certificates.
 fn prepare_for_ownership(node: &Node, store: &Store) -> Result<(), Failure> {
     signals::forward(node.writers.role.blocking());
     if let Store::Etcd { kv, .. } = store {

@@ -29,7 +29,7 @@ pub struct PoolConfig {
 }
 
 impl<Job: Send + 'static, Done: Send + 'static> Workers<Job, Done> {
-    /// Starts threads that run `work` on each job and then ring `bell`. A job is dropped before its result is sent.
+    /// Starts threads that run `work` on each job, free the job, send its result, and wake the stage through `bell`.
     pub fn start(pool_config: PoolConfig, bell: &Doorbell, work: fn(Job) -> Done) -> io::Result<Self> {
         let ((jobs, waiting), (finished, done)) = (bounded(pool_config.room), bounded(pool_config.room));
         for number in 0..pool_config.threads {

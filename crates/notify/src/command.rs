@@ -1,4 +1,4 @@
-//! Runs the operator's program for a message. No shell is involved, so a message can never become a command.
+//! Runs the operator's notification program. No shell is involved, so a notification's text cannot inject a command.
 
 use {
     crate::{Message, SendError, VARIABLES},
@@ -13,8 +13,8 @@ use {
     },
 };
 
-/// Gives the program the message as JSON on its standard input, and as text in `TANDEM_TEXT`. Its output is dropped,
-/// because it may contain a token.
+/// Runs `program` with the notification as JSON on its standard input, and as text in `TANDEM_TEXT`. The program's
+/// output is discarded, because it may contain a secret API token.
 pub(crate) fn run(program: &Path, message: &Message) -> Result<(), SendError> {
     let failed = |why: &dyn std::fmt::Display| SendError::temporary(format!("{}: {why}", program.display()));
     let json = message.to_json();

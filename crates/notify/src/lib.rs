@@ -1,9 +1,9 @@
-//! Sends notifications when the health verdict or the owner changes: to the log, a chat, PagerDuty, a webhook or a
-//! command. It also pings a heartbeat URL, and accepts agave-watchtower's environment variables. The two machines share
-//! each receiver's `Delivery`, so that only one of them sends a message.
+//! Notifies operators when the node's health or the voting machine changes: by log, chat, PagerDuty, a webhook or a
+//! command. It also pings a heartbeat URL, and accepts agave-watchtower's environment variables. The two machines of a
+//! failover pair share what they have sent to each destination (`Delivery`), so that only one sends a message.
 //!
-//! Only this crate's own threads wait for a receiver, and no error text contains a token.
-//! Read `outbox.rs` first, then `services.rs`.
+//! Only this crate's own threads block on a destination, and no error text contains a secret API token. Read
+//! `outbox.rs` first, then `services.rs`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod command;

@@ -1,4 +1,4 @@
-//! Describes one change of the pair's state, as JSON for programs and as text for people.
+//! Formats a notification about a health change or a failover, as JSON for programs and as text for people.
 
 use {
     serde::Serialize,
@@ -11,7 +11,7 @@ use {
 /// A notification of health or failover changes. Webhooks and commands get it as JSON, with [`Message::text`] added.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Message {
-    /// The identity of the pair, or of a node that does not vote.
+    /// The validator identity that the notification is about: the staked one, or a non-voting node's own.
     pub identity: String,
     /// The machine that sends the message.
     pub host: String,
@@ -49,8 +49,8 @@ impl Message {
         Self { host, at_unix_ms, is_test: true, ..Self::default() }
     }
 
-    /// Adds the health and ownership changes since `sent` to this message, and returns the new notified state. A health
-    /// check without evidence keeps its last result, and one that no longer applies counts as green.
+    /// Adds to this notification the health and failover changes since `sent`, and returns the updated `sent`. A health
+    /// check whose result is unknown keeps its last level, and one that no longer applies counts as green.
     pub(crate) fn compare(&mut self, sent: &SentState, checks: &[&Check], owner: Option<&OwnerReport>) -> SentState {
         let mut next = sent.clone();
         let gone = sent.levels.keys().filter(|name| checks.iter().all(|check| check.name != **name));
@@ -83,7 +83,7 @@ impl Message {
         self.changes.iter().any(|change| change.level > change.previous_level)
     }
 
-    /// Returns one sentence for each change, the worst first.
+    /// Returns one sentence for each health change or failover in this notification, the most severe first.
     pub(crate) fn sentences(&self) -> Vec<String> {
         let mut changes: Vec<&CheckChange> = self.changes.iter().collect();
         changes.sort_by_key(|change| std::cmp::Reverse(change.level));

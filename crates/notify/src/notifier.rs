@@ -1,4 +1,4 @@
-//! Runs one thread for the log and one for each receiver, so that a slow receiver delays only itself.
+//! Runs a thread for each notification destination (Slack, the log, ...), so that a slow one delays no other.
 
 use {
     crate::{
@@ -28,13 +28,13 @@ pub struct Node {
     pub status: Weak<ArcSwap<NodeStatus>>,
     pub inputs: Arc<HealthInputs>,
     pub host: String,
-    /// The file with the state last sent to each receiver, so that restarts neither repeat nor lose a notification.
+    /// The file that records what each destination was last notified of, so restarts neither repeat nor lose an alert.
     pub sent_file: PathBuf,
 }
 
 struct Shared {
     node: Node,
-    /// The state last sent to each notification receiver, as saved in `sent_file`.
+    /// The health levels and voting machine last reported to each notification destination, as saved in `sent_file`.
     saved: Mutex<BTreeMap<String, SentState>>,
 }
 
@@ -99,7 +99,7 @@ impl Shared {
         }
     }
 
-    /// Pings the heartbeat URL as long as the node publishes new statuses.
+    /// Pings the operator's dead man's switch URL as long as the node's status keeps updating, so a hang stops pings.
     fn ping(&self, receiver: &Receiver, mut delivery: Delivery) {
         let (mut pause, mut last) = (POLL_EVERY, self.next_status(Duration::ZERO));
         while let Some(status) = self.next_status(pause) {
@@ -155,7 +155,7 @@ impl Shared {
     }
 }
 
-/// Logs the first failure of a series, and the success that ends it.
+/// Logs when sending notifications to `receiver` starts to fail, and when it works again.
 fn log_result(receiver: &Receiver, failures_before: u32, result: &Result<(), SendError>) {
     match (result, failures_before) {
         (Err(error), 0) => {

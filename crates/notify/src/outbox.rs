@@ -1,8 +1,8 @@
-//! Decides when a message is due for one receiver, and whether this machine sends it. It does no I/O.
+//! Decides when a notification is due for one destination, such as Slack, and which failover machine sends it.
 //!
-//! There is no queue of events. The outbox compares the pair's state with the state that the receiver was last told,
-//! and both machines share that state. Whatever a dead machine has not sent, the other one therefore still finds
-//! different. A machine that dies in the second after a delivery can cause a repeated message, but never a lost one.
+//! There is no I/O and no event queue. The outbox compares the current health and voting machine with those last
+//! reported to the destination, which both machines share. So if one machine dies before sending, the other sees the
+//! same difference and sends it. A crash in the second after a delivery can repeat a message, but never lose one.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use {
     },
 };
 
-/// The pair's state as this machine sees it.
+/// The inputs for deciding on a notification: health checks, the voting machine, and what other machines have sent.
 pub(crate) struct View<'a> {
     /// The template for notifications, which names the identity, this machine and the time, but no changes.
     pub header: Message,
@@ -26,22 +26,22 @@ pub(crate) struct View<'a> {
     pub others: Option<&'a OtherDeliveries>,
 }
 
-/// The sending state for one receiver. All times count from the same arbitrary moment.
+/// The tracker of sent and due notifications for one destination. Its times are offsets from an arbitrary moment.
 pub(crate) struct Outbox {
     pub delivery: Delivery,
     differs_since: Option<Duration>,
-    /// The message that is being sent, and the state that it describes.
+    /// The notification that is being sent, and the `SentState` to save once it is delivered.
     pending: Option<(Message, SentState)>,
     retry_at: Duration,
 }
 
 impl Outbox {
-    /// Creates an outbox that resumes from the already notified state in `delivery`.
+    /// Creates an outbox for one destination. `delivery` says which notifications that destination already has.
     pub fn new(delivery: Delivery) -> Self {
         Self { delivery, differs_since: None, pending: None, retry_at: Duration::ZERO }
     }
 
-    /// Returns the message that this machine should send now. [`Self::note_result`] takes the outcome.
+    /// Returns the notification that this machine should send now, if any. Report the outcome to [`Self::note_result`].
     pub fn poll(&mut self, now: Duration, view: View<'_>) -> Option<Message> {
         let receiver = self.delivery.receiver.clone();
         let others = view.others.iter().flat_map(|others| &others.deliveries).filter(|it| it.receiver == receiver);
@@ -93,7 +93,8 @@ impl Outbox {
     }
 }
 
-/// The delay that gathers one failure's effects into one notification. A shorter fault is not notified.
+/// How long a notification is delayed, so that all health checks that one fault breaks are reported in one message. A
+/// fault that ends sooner is not reported at all.
 const GATHER_FOR: Duration = Duration::from_secs(6);
 /// The delay before a recovery is notified, so that a flapping health check causes few messages.
 const RECOVERED_AFTER: Duration = Duration::from_secs(15);

@@ -6,7 +6,7 @@ use {
     std::{fmt, path::PathBuf, time::Duration},
 };
 
-/// The flags of the section `[notify]`.
+/// The operator's notification settings, from the `[notify]` section of the configuration.
 #[derive(Clone, Default)]
 pub struct Settings {
     pub telegram_bot_token: Option<String>,
@@ -21,7 +21,7 @@ pub struct Settings {
     pub heartbeat_url: Option<String>,
 }
 
-/// The environment variables of agave-watchtower that stand in for a missing flag.
+/// The environment variables of agave-watchtower that are read when the matching notification flag is not set.
 pub const VARIABLES: [&str; 5] =
     ["TELEGRAM_BOT_TOKEN", "TELEGRAM_CHAT_ID", "SLACK_WEBHOOK", "DISCORD_WEBHOOK", "PAGERDUTY_INTEGRATION_KEY"];
 
@@ -51,7 +51,7 @@ pub struct SendError {
     pub reason: String,
     /// Whether the failure is permanent, so that resending the same message would fail again.
     pub is_refused: bool,
-    /// The service has asked for a pause of this length.
+    /// How long the notification service has asked us to wait before retrying.
     pub retry_after: Option<Duration>,
 }
 
@@ -125,7 +125,7 @@ fn checked_url(url: &str, flag: &str) -> Result<String, String> {
 }
 
 impl Receiver {
-    /// Sends a message, or pings the heartbeat URL. Each request or command may take ten seconds.
+    /// Sends a notification, or pings the heartbeat URL. Each HTTP request or program run times out after ten seconds.
     pub fn send(&self, message: &Message) -> Result<(), SendError> {
         let sent = match &self.target {
             Err(reason) => return Err(SendError { is_refused: true, ..SendError::temporary(reason) }),
@@ -154,7 +154,7 @@ impl Receiver {
         }
     }
 
-    /// Removes tokens from a service's answer, which may repeat parts of the request with other escapes.
+    /// Redacts our API token from a service's reply. It matches word by word, as the reply may escape it differently.
     fn without_secrets(&self, text: &str) -> String {
         let parts = self.secret().split(|sign: char| !sign.is_alphanumeric() && !"-_".contains(sign));
         let hidden = parts

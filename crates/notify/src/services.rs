@@ -1,4 +1,4 @@
-//! Builds the HTTP requests for each service, within its limits and so that no text becomes markup or a mention.
+//! Builds each notification service's HTTP requests, truncating and escaping text so it cannot be markup or a mention.
 
 use {
     crate::{Message, http::Request, message::CheckChange, receiver::Target},
@@ -28,7 +28,8 @@ pub(crate) fn requests(target: &Target, message: &Message) -> Vec<Request> {
 }
 
 /// Builds PagerDuty's requests. Each health check has one incident per level, so a warning that turns red pages again.
-/// A failover is a change event, which pages nobody. It goes last, because PagerDuty deduplicates only incidents.
+/// A failover is sent as a change event, which pages nobody. PagerDuty does not deduplicate change events, so it is
+/// sent last, where a retry after another request's failure cannot repeat it.
 fn pagerduty(url: &str, key: &str, message: &Message) -> Vec<Request> {
     let request = |path: &str, mut body: Value| {
         body["routing_key"] = key.into();

@@ -31,7 +31,8 @@ fn files(dir: &Path, name: &str) -> [PathBuf; 2] {
     [dir.join(format!("{name}.pem")), dir.join(format!("{name}-key.pem"))]
 }
 
-/// Writes the key and then the certificate, so the key is never missing. Readers keep the old pair until both match.
+/// Writes a private key and then its certificate, so that no certificate exists without its key. A process that reloads
+/// them between the two writes sees a mismatch, and keeps its old key and certificate.
 fn write_pair(dir: &Path, name: &str, issued: &IssuedCertificate) -> Result<(), Failure> {
     let [certificate, key] = files(dir, name);
     write(&key, &issued.key)?;

@@ -1,4 +1,4 @@
-//! Applies a change to a pair's machines: checks them, prints the plan, and then polls them before each step.
+//! Rolls out a configuration or package change to a failover pair: checks the machines, prints a plan and runs it.
 
 mod checks;
 
@@ -28,7 +28,7 @@ pub struct Change<'a> {
     pub installs_firewall: bool,
     /// The systemd invocation id of each updated validator, by machine. A different id later means a crash.
     pub watched: BTreeMap<usize, String>,
-    /// The steps that start a service but were left to the operator, or that wait for `pair/migrate`.
+    /// The planned starts of etcd or a validator that were skipped, as the operator or `pair/migrate` will do them.
     pub left_to_others: Vec<Step>,
     has_history: bool,
     votes_lost_since: Option<Instant>,
@@ -44,7 +44,7 @@ pub struct Package {
 }
 
 impl<'a> Change<'a> {
-    /// Logs in to the named machines, or to all, and locks them. Nothing is changed yet.
+    /// Connects by ssh to the named machines (all if none), and locks out other `pair` commands. It changes nothing.
     pub fn begin(mut folder: Folder, names: &[String], scope: Scope, out: &'a mut Output) -> Result<Self, Failure> {
         if folder.has(RESCUE) {
             return Err(Failure::refused("a rescue is unfinished").remedy("run `validator pair rescue` again"));
@@ -83,7 +83,7 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// Prints the plan and checks the files on each machine. Unless this is a dry run, it then carries the plan out.
+    /// Prints the rollout plan and validates each machine's new configuration, then runs the plan unless `is_dry_run`.
     pub fn run(&mut self, is_dry_run: bool) -> Result<(), Failure> {
         self.check_machines()?;
         self.has_history = self.machines.view().is_none() && self.find_history();
@@ -115,7 +115,7 @@ impl<'a> Change<'a> {
         self.finish_replacement()
     }
 
-    /// Returns the planner's input: the machines' last polled state, plus what this command has observed over time.
+    /// Returns the machines' last polled state for planning the next rollout step, with transient faults smoothed out.
     pub fn state(&mut self) -> State {
         let mut state = State { has_history: self.has_history, ..self.survey.state(&self.machines) };
         // In the moment of a handover, one machine may briefly see no owner.
@@ -214,7 +214,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Hands the identity to the healthy machine, and reinstalls the previous package on machine `failed`.
+    /// Aborts a rollout: moves the identity to the healthy machine, and restores the old package on machine `failed`.
     fn give_up(&mut self, failed: usize, how: &str) -> Failure {
         let name = self.machines.0[failed].machine.label();
         self.out.line_for(&name, &format!("the validator {how}"));
@@ -291,6 +291,6 @@ impl<'a> Change<'a> {
 const RECHECK_EVERY: Duration = Duration::from_millis(800);
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 const LOST_FOR: Duration = Duration::from_millis(1_500);
-/// The longest wait for etcd, for votes to land, or for a standby that has caught up but cannot take over.
+/// How long a rollout waits for etcd to be healthy, for votes to land, or for a caught-up standby to become ready.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const REPEATS_MAX: u32 = 3;

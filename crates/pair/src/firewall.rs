@@ -51,7 +51,7 @@ pub(crate) fn ssh_port(rules: &str) -> &str {
     rules.lines().find_map(|line| line.strip_prefix(SSH_PORT)).unwrap_or("22").trim()
 }
 
-/// Returns the word with which nftables matches an address of this host.
+/// Returns the nftables keyword for the address family of `host`: `ip` or `ip6`.
 pub(crate) fn family(host: &str) -> &'static str {
     if host.contains(':') { "ip6" } else { "ip" }
 }

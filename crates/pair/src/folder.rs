@@ -1,6 +1,6 @@
-//! The folder that `validator pair init` has written, which says how the machines should be.
+//! The configuration folder from `validator pair init`, which holds the desired files of a failover pair's machines.
 //!
-//! A command edits the folder in memory first. The edits are written only when its plan and its checks have passed.
+//! A `validator pair` command edits it in memory, and writes the edits only once its plan and checks have passed.
 
 mod certificates;
 
@@ -36,12 +36,12 @@ pub struct Machine {
     pub etcd: Option<Settings>,
     pub has_validator: bool,
     pub is_retired: bool,
-    /// Whether `pair rescue` has given this machine up. It is never contacted, and stays listed until it is replaced.
+    /// Whether `pair rescue` has declared this machine lost. It is never contacted, and stays listed until replaced.
     pub is_lost: bool,
 }
 
 pub struct MachineFile {
-    /// The path within the machine's subfolder.
+    /// The file's path within this machine's subfolder of the pair's configuration folder.
     pub source: String,
     pub bytes: Vec<u8>,
 }
@@ -111,7 +111,7 @@ impl Folder {
         self.machines.iter().filter(|machine| !machine.is_retired)
     }
 
-    /// Returns all files that a machine gets.
+    /// Returns the files in the pair's configuration folder that are to be installed on `machine`.
     pub fn files(&self, machine: &Machine) -> Result<Vec<MachineFile>, Failure> {
         let own = Path::new(&machine.name);
         let mut sources: BTreeSet<String> = ["sysctl.conf", "wait-for-migration", FIREWALL].map(String::from).into();
@@ -128,12 +128,12 @@ impl Folder {
         present.map(|(path, source)| Ok(MachineFile { source, bytes: self.read(&path)? })).collect()
     }
 
-    /// Returns true if the folder has this file or subfolder, even as a broken link.
+    /// Returns whether `path` exists in the pair's configuration folder, even as a broken symbolic link.
     pub fn has(&self, path: &str) -> bool {
         self.edit_of(Path::new(path)).map_or_else(|| self.dir.join(path).symlink_metadata().is_ok(), Option::is_some)
     }
 
-    /// Reads a file, through a link if it is one.
+    /// Reads a file of the pair's configuration folder, following symbolic links.
     pub fn read(&self, path: &str) -> Result<Vec<u8>, Failure> {
         if let Some(Some(bytes)) = self.edit_of(Path::new(path)).or_else(|| self.edit_of(&self.resolve(path))) {
             return Ok(bytes.clone());
@@ -146,30 +146,30 @@ impl Folder {
         })
     }
 
-    /// Reads a text file, which an editor may have given a byte order mark.
+    /// Reads a UTF-8 file of the pair's configuration folder, and strips a leading byte order mark.
     pub fn text(&self, path: &str) -> Result<String, Failure> {
         let text = String::from_utf8(self.read(path)?).map_err(|_| self.failure(path, &"it is not UTF-8 text"))?;
         Ok(text.trim_start_matches('\u{feff}').to_owned())
     }
 
-    /// Sets the content of a file, or of the file that it links to.
+    /// Queues a write of the file at `path` until `commit`. If `path` is a symbolic link, its target is written.
     pub fn write(&mut self, path: &str, bytes: impl Into<Vec<u8>>) {
         self.edits.push((self.resolve(path), Some(bytes.into())));
     }
 
-    /// Replaces a file or a link, or removes it. The target of a link stays as it is.
+    /// Queues replacing `path` with `bytes`, or removing it for `None`. A symbolic link's target is left untouched.
     pub fn replace(&mut self, path: &str, bytes: Option<Vec<u8>>) {
         self.edits.push((path.into(), bytes));
     }
 
-    /// Changes a text file with `change`.
+    /// Queues a rewrite of a text file in the pair's configuration folder, with `change` applied to its content.
     pub fn edit(&mut self, path: &str, change: impl FnOnce(&str) -> String) -> Result<(), Failure> {
         let before = self.text(path)?;
         Some(change(&before)).filter(|after| *after != before).into_iter().for_each(|after| self.write(path, after));
         Ok(())
     }
 
-    /// Writes each machine's firewall rules again, unless the operator has taken that file over.
+    /// Regenerates each machine's nftables file, except one from which the operator has removed Tandem's header line.
     pub fn update_firewalls(&mut self, creates_missing: bool) -> Result<(), Failure> {
         let machines: Vec<Machine> = self.current().cloned().collect();
         let present = || machines.iter().filter(|machine| !machine.is_lost);
@@ -265,7 +265,7 @@ impl MachineFile {
 pub const MACHINES: &str = "machines";
 /// The file that lists the name and ssh destination of each machine that an unfinished `pair replace` removes.
 pub const RETIRED: &str = "retired";
-/// The marker of a machine that must not be contacted: in its subfolder after `pair rescue`, or in `retired`.
+/// The word that marks a machine as never to be contacted: a file name in its subfolder, or a field in `retired`.
 pub const LOST: &str = "lost";
 /// The file that exists while `pair rescue` is unfinished.
 pub const RESCUE: &str = "rescue.json";

@@ -45,7 +45,7 @@ pub fn init(args: &PairInitArgs, ledger: Option<&String>, check: StartCheck) -> 
     Ok(())
 }
 
-/// Writes the whole folder or nothing, and returns the report for the operator.
+/// Creates the pair's configuration folder atomically, and returns the report for the operator.
 pub fn create(
     args: &PairInitArgs,
     ledger: Option<&String>,
@@ -175,7 +175,7 @@ impl Folder {
         })
     }
 
-    /// Returns the target of the link to the secondary's own key, and creates that key if none was given.
+    /// Returns the path to symlink as the secondary's unstaked identity keypair, which it generates if none was given.
     fn secondary_identity(&self, answers: &Answers) -> Result<PathBuf, Failure> {
         if let Some(given) = &answers.secondary_identity {
             return Ok(given.clone());

@@ -9,7 +9,7 @@ use {
     tandem_chain::{DiskWriter, History},
 };
 
-/// Returns a durable point over a write cache, with a root that the history stage has not written yet.
+/// Builds a test node with one rooted block whose accounts and transaction history are not yet written to disk.
 fn after_one_root(write_cache_bytes_max: u64) -> (World, DurablePoint, HistoryStage) {
     let (mut world, _, blockstore) = world();
     let accounts = Accounts::over(Arc::new(WriteCache::new(MemoryStore::default())));

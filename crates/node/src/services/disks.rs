@@ -70,7 +70,7 @@ fn run(folders: &Folders, etcd: Option<&EtcdKv>, node_state: &Weak<NodeState>) {
     }
 }
 
-/// Returns what this process has sent to storage, by the kernel's count.
+/// Returns the number of bytes that this process has written to disk, from `/proc/self/io`.
 fn written_bytes() -> Option<u64> {
     let counters = std::fs::read_to_string("/proc/self/io").ok()?;
     counters.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())

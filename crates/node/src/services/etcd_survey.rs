@@ -1,4 +1,4 @@
-//! Asks etcd's members and reads the certificate files once a second, for the health verdict.
+//! Polls the etcd servers' status and reads the TLS certificate files once a second, for the node's health check.
 
 use {
     crate::startup::store::Store,

@@ -4,7 +4,7 @@ use {
     crate::config::Config, std::sync::Arc, tandem_env::exit::Failure, tandem_node_state::NodeState, tandem_notify::Node,
 };
 
-/// Starts the notification threads. Without a receiver, changes of the health verdict are only logged.
+/// Starts the threads that alert operators. If no alert destination is configured, health changes are only logged.
 pub fn start(config: &Config, node_state: &NodeState) -> Result<(), Failure> {
     let node = Node {
         status: Arc::downgrade(&node_state.status),

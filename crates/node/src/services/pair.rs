@@ -97,7 +97,7 @@ fn records(kv: &mut EtcdKv, vote_account: &Pubkey) -> Result<Vec<FilesRecord>, K
     Ok(reply.reads.iter().flatten().filter_map(|entry| FilesRecord::decode(&entry.value).ok()).collect())
 }
 
-/// Returns a callback that reads the failover partners' addresses on the cluster of `own` from etcd, newest first.
+/// Returns a callback that reads from etcd the other machines' addresses with the genesis hash of `own`, newest first.
 fn relay_lookup(kv: EtcdKv, vote_account: Pubkey, own: FilesRecord) -> Lookup {
     Arc::new(move || {
         let mut found = records(&mut kv.clone(), &vote_account).ok()?;
@@ -234,11 +234,11 @@ async fn send_file(stream: TlsStream<TcpStream>, archives: Files) -> Result<(), 
         .map_err(|error| error.to_string())
 }
 
-/// The most machine records read from etcd. Normally only two machines are running.
+/// The most failover machine addresses that one lookup reads from etcd. Normally only two machines are running.
 const MACHINES_MAX: u32 = 32;
 /// The most concurrent TLS handshakes. `file_limits.rs` reserves file descriptors for them and for downloads.
 const HANDSHAKES_MAX: usize = 4;
-/// The most concurrent downloads. The failover partner asks about incremental snapshots while it fetches a full one.
+/// The most snapshot downloads served at once. A failover partner may request an incremental during a full download.
 const DOWNLOADS_MAX: usize = 4;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// The pause after a failed `accept`, which gives a process without free file descriptors time to close some.

@@ -1,8 +1,8 @@
-//! Connects the relay (`stages/relay.rs`) to the other machine of the pair: finds it in etcd, subscribes to it,
-//! reconnects, and serves its subscription.
+//! Maintains the connections on which the two machines of a failover pair relay votes and shreds to each other
+//! (`stages/relay.rs`). Each machine finds the other in etcd and subscribes to it.
 //!
-//! The relay shares the listener of `pair.rs` and is chosen by ALPN. An older version selects no protocol, so it is
-//! never sent a frame.
+//! The relay shares the TLS listener of `pair.rs` and is chosen by ALPN. A Tandem version without the relay selects no
+//! ALPN protocol, so it is never sent a relay frame.
 
 use {
     crate::stages::relay::{RelayLink, UNSENT_BYTES_MAX},
@@ -30,15 +30,15 @@ use {
     tokio_rustls::{TlsConnector, client, rustls::pki_types::ServerName, server},
 };
 
-/// Reads the addresses of the other machines from etcd. It blocks, and returns `None` if etcd does not answer.
+/// A blocking callback that reads the failover partners' addresses from etcd, or returns `None` if etcd is silent.
 pub type Lookup = Arc<dyn Fn() -> Option<Vec<SocketAddr>> + Send + Sync>;
 
 pub struct Connections {
     link: RelayLink,
     tls: PairTls,
-    /// The number of machines to which this one is subscribed.
+    /// The number of failover partners from which this machine currently receives relayed messages.
     subscribed: AtomicUsize,
-    /// Notified when a machine subscribes here: it has just started, perhaps on a new port.
+    /// Triggers a new address lookup when a failover partner connects, because it may have restarted on a new port.
     peer_seen: Notify,
     health: Arc<HealthInputs>,
 }
@@ -59,8 +59,8 @@ impl Connections {
         });
     }
 
-    /// Greets a machine that has connected and selected [`ALPN`], and serves it on a task of its own until the
-    /// connection fails. Subscribers have a limit of their own.
+    /// Performs the relay handshake with a failover partner that selected [`ALPN`], and then relays messages to it on a
+    /// new task until the connection fails. Relay connections do not count toward the snapshot download limit.
     pub async fn accept(self: Arc<Self>, mut stream: server::TlsStream<TcpStream>) -> io::Result<()> {
         stream.get_ref().0.set_nodelay(true)?;
         SockRef::from(stream.get_ref().0).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
@@ -142,7 +142,7 @@ async fn look_up(lookup: Lookup) -> Option<Vec<SocketAddr>> {
 }
 
 pub const ALPN: &[u8] = b"tandem-relay/1";
-/// The number of addresses that are dialed or subscribed to at a time. Each takes a file descriptor.
+/// The most outgoing relay connections to failover partners, open or being dialed. Each takes a file descriptor.
 pub const TASKS_MAX: usize = 3;
 const LOOK_UP_EVERY: Duration = Duration::from_secs(3);
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);

@@ -121,7 +121,7 @@ pub fn start(
     started.map(Some).map_err(|error| Failure::caused(Status::Failed, &error))
 }
 
-/// Returns a random URL path, and writes it to a file that only this user can read.
+/// Creates the operator's secret JSON-RPC URL path, and writes it to `file`, which only our Unix user can read.
 fn new_operator_path(file: &Path) -> Result<String, Failure> {
     let path = format!("/{}", random_instance_id());
     let created = File::options().write(true).create_new(true).mode(0o600).open(file);

@@ -1,7 +1,7 @@
-//! Watches for a node that will not catch up by waiting, names the cause, and cures it where it can.
+//! Detects that this node will never catch up with the cluster, reports the cause, and recovers where it can.
 //!
-//! A node that does not own the identity downloads a newer snapshot while it keeps running, and then executes its own
-//! command line again. The start verifies the snapshot before it gives up the local state.
+//! To recover, a node that does not own the identity downloads a newer snapshot while it keeps running, and then
+//! restarts itself. Startup verifies that snapshot before it discards the local accounts.
 
 mod lag;
 
@@ -140,7 +140,7 @@ impl Watch {
         self.search_at = Instant::now() + SEARCH_EVERY;
     }
 
-    /// Returns the folder for a snapshot, or the operator's remedy if this node must not get one by itself.
+    /// Returns the folder to download a snapshot into, or advice for the operator if automatic recovery is ruled out.
     fn snapshots_folder(&self, status: &NodeStatus) -> Result<PathBuf, &'static str> {
         let config = &self.config;
         let is_owned_elsewhere = status.owner.as_ref().is_some_and(|owner| owner.host != config.roles.host);
@@ -164,8 +164,8 @@ impl Watch {
         }
     }
 
-    /// Downloads a newer snapshot, and returns its slot. An archive that was already here yields `None`, because
-    /// startup has failed to load it.
+    /// Downloads a snapshot newer than `tip`, and returns its slot. Returns `None` if it is no newer than an archive
+    /// that was already on disk, because startup failed to load that one and a restart would not help.
     fn download(&self, node_state: &NodeState, folder: &Path, tip: Slot) -> Result<Option<Slot>, Failure> {
         let (config, root) = (&self.config, node_state.chain.load().finalized.slot());
         let newest = || {
@@ -193,8 +193,8 @@ impl Watch {
     }
 }
 
-/// Returns true if a restart would undo `set-identity` to an unstaked key. The operator may have moved the identity to
-/// a validator that does not use our vote store, and both would then vote.
+/// Returns whether this standby would claim the staked identity on restart, undoing the operator's `set-identity`. The
+/// identity may have moved to a validator that does not use our vote store, and both would then vote.
 fn would_claim_unasked(role: ConfiguredRole, on_restart: OnRestart, is_owned_elsewhere: bool) -> bool {
     role == ConfiguredRole::Primary && on_restart == OnRestart::ByRole && !is_owned_elsewhere
 }

@@ -23,7 +23,7 @@ const RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 pub struct Service {
     status: Arc<ArcSwap<NodeStatus>>,
-    /// The last polled status. Holding it keeps a newer one from being allocated at the same address.
+    /// The node status at the last poll. Updates are detected by pointer comparison, so it must stay allocated.
     seen: Arc<NodeStatus>,
     last_line: String,
 }
@@ -40,8 +40,8 @@ impl Service {
         Self { seen: status.load_full(), status, last_line: String::new() }
     }
 
-    /// Feeds systemd's watchdog until the node must exit, and returns why. A stop that only precedes a restart of the
-    /// same process is not reported, because systemd would kill the process after its timeout.
+    /// Pings systemd's watchdog until the node must exit, and returns why. If the process is about to re-execute
+    /// itself, it does not report "stopping", because systemd would then kill it after the stop timeout.
     pub fn run(mut self, exit: &ExitLatch, is_restarting: &AtomicBool) -> Failure {
         let reason = loop {
             if let Some(reason) = exit.wait(Duration::from_secs(1)) {

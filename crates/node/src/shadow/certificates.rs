@@ -1,7 +1,7 @@
-//! The cluster's results under Alpenglow: the bank hash in the footer of each finalized block.
+//! Reads the cluster's bank hashes from the footers of finalized Alpenglow blocks, for comparison with our replay.
 //!
-//! A node without stake receives no votes, so the finalization certificates come from the footers of later blocks.
-//! A certificate names a block id. That id covers the block's footer and its parent's id, and so all its ancestors.
+//! A node without stake receives no votes, so the finalization certificates come from the footers of later blocks. A
+//! certificate names a block id. That id covers the block's footer and its parent's id, and so all its ancestors.
 
 use {
     super::compare::{ClusterBlock, Evidence},
@@ -53,13 +53,13 @@ impl Certificates {
         self.finalized.first_key_value().map(|(&slot, &id)| Block { slot, id })
     }
 
-    /// Stops waiting for blocks up to `slot`, which have been compared.
+    /// Forgets the finalized blocks up to `slot`, because their bank hashes have already been compared with ours.
     pub(super) fn forget_through(&mut self, slot: Slot) {
         self.resolved = self.resolved.max(slot);
     }
 
-    /// Walks from a finalized block down to the last resolved one. Returns `None` while the blockstore lacks one of
-    /// the blocks or holds another version of it.
+    /// Returns the footers' bank hashes of a finalized block and of its ancestors above `self.resolved`. Returns `None`
+    /// while the blockstore lacks one of these blocks or holds a different block for its slot.
     fn chain_to(&self, blockstore: &BlockstoreReader, certified: Slot, id: BlockId) -> Option<Vec<ClusterBlock>> {
         let (mut slot, mut id, mut chain) = (certified, id, Vec::new());
         while slot > self.resolved {
@@ -77,7 +77,7 @@ impl Certificates {
     }
 }
 
-/// Returns the footer of a complete block. Only the final tick comes after it.
+/// Returns the footer of a complete block, which is its second-to-last component, just before the final tick.
 pub(super) fn footer(blockstore: &BlockstoreReader, slot: Slot) -> Option<Footer> {
     let meta = blockstore.slot_meta(slot).filter(|meta| meta.is_complete())?;
     Footer::find(&blockstore.components(slot, meta.components.len().checked_sub(2)?).first()?.bytes)

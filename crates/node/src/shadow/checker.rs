@@ -1,4 +1,4 @@
-//! Collects the results of replay and of the cluster, and keeps the numbers for the report.
+//! Checks our replayed bank hashes against the cluster's, and collects statistics for the `validator shadow` report.
 
 use {
     super::{
@@ -35,7 +35,7 @@ pub struct Checker {
     session: Option<Session>,
 }
 
-/// The measurements since the node loaded its first bank.
+/// Statistics of the comparison of our bank hashes with the cluster's, counted since the node loaded its first bank.
 #[derive(Clone, Debug)]
 pub struct Stats {
     pub is_alpenglow: bool,
@@ -53,11 +53,11 @@ pub struct Stats {
     /// Slots between the newest replayed block and the newest slot known of the cluster. `None` until one is known.
     pub lag: Option<u64>,
     pub lag_max: Option<u64>,
-    /// How many matched blocks took how long to replay, in steps of 10 microseconds.
+    /// A histogram of the replay times of blocks whose bank hash matched the cluster's, in 10-microsecond buckets.
     pub replay_times: BTreeMap<Duration, u64>,
 }
 
-/// A block for which our result is not the cluster's, with everything that a bug report needs.
+/// A block whose replay result differs from the cluster's, with everything that a bug report needs.
 #[derive(Clone, Debug)]
 pub struct Difference {
     pub cluster: ClusterBlock,
@@ -68,7 +68,7 @@ pub struct Difference {
     pub components: Vec<BlockComponent>,
     /// The feature gates on chain that this version lacks, which are the most likely cause of a bank hash mismatch.
     pub unsupported_gates: Vec<String>,
-    /// The gates that were activated last before the block, and those that the block itself may have activated.
+    /// The feature gates last activated before the mismatching block, and those that it may have activated itself.
     pub latest_gates: Vec<String>,
 }
 
@@ -105,7 +105,7 @@ impl Checker {
         (Self { observations, session: None }, Probe(Some(sender)))
     }
 
-    /// Handles what the node has reported since the last call, and returns the first difference if there is one.
+    /// Processes new replay results, and returns the first block whose result differs from the cluster's, if any.
     pub fn poll(&mut self) -> Option<Difference> {
         for observation in self.observations.try_iter().take(OBSERVATIONS_MAX) {
             match (&mut self.session, observation) {
@@ -251,7 +251,8 @@ impl Session {
         }
     }
 
-    /// Reads votes or certificates from unreplayed blocks. Replay stops at a divergent block, before the proof of it.
+    /// Reads votes or certificates from blocks that are not replayed yet. Replay stalls at a block where we diverge, so
+    /// it never reaches the later blocks that prove the cluster's bank hash.
     fn scan_ahead_of_replay(&mut self) {
         let blockstore = self.node_state.blockstore.clone();
         for slot in blockstore.slots_from(self.comparator.last_match() + 1).take(READ_AHEAD_SLOTS) {
@@ -262,8 +263,9 @@ impl Session {
         }
     }
 
-    /// Tells the node which blocks the cluster finalized, so that it fetches those that are dead or different here.
-    /// A node that is catching up hears only of the newest ones, and repair does not complete a dead block by itself.
+    /// Tells repair and replay which blocks the cluster finalized, so that they refetch those that are dead or
+    /// different here. They need this hint because a node that is catching up only learns of the newest finalized
+    /// blocks, and repair does not complete a dead block by itself.
     fn request_finalized_versions(&self) {
         if let Some(block) = self.certificates.first_unresolved() {
             self.repair.offer(RepairInput::Certified { block, is_final: true });
@@ -280,7 +282,7 @@ impl Session {
         }
     }
 
-    /// Returns the cluster's result for the first block that differs.
+    /// Compares our bank hashes with the cluster's, and returns the cluster's result for the first mismatching block.
     fn compare(&mut self) -> Option<ClusterBlock> {
         if Instant::now() >= self.next_read_ahead || self.gave_up.is_some() {
             self.request_finalized_versions();
@@ -355,7 +357,8 @@ fn latest_gates(gates: &[GateAccount], slot: Slot, begins_epoch: bool) -> Vec<St
 }
 
 const OBSERVATIONS_MAX: usize = 4_096;
-/// How long comparisons must stall before unreplayed blocks are read, which repeats replay's signature checks.
+/// How long no bank hash may match before the checker looks for votes and certificates in unreplayed blocks. It waits
+/// because it must then verify signatures that replay will verify again.
 const READ_AHEAD_AFTER: Duration = Duration::from_secs(1);
 const READ_AHEAD_SLOTS: usize = 256;
 const TIMES_KEPT_SLOTS: Slot = super::compare::PENDING_SLOTS_MAX as Slot;

@@ -1,4 +1,4 @@
-//! Decides whether our result for a block equals the cluster's. This module does no I/O.
+//! Decides whether the bank hash that we replayed for a block equals the cluster's. This module does no I/O.
 
 #[cfg(test)]
 mod tests;
@@ -8,19 +8,19 @@ use {
     tandem_types::{BlockId, BlockKey, Hash, Slot},
 };
 
-/// The result of replaying one version of a slot.
+/// Our own result of replaying a block, which `validator shadow` compares with the cluster's.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LocalBlock {
     pub slot: Slot,
     pub parent: BlockKey,
-    /// The replayed block's id, or `None` if the slot's version is unknown, for example because it was incomplete.
+    /// The replayed block's id, or `None` if the id is unknown, for example because shreds were missing.
     pub block_id: Option<BlockId>,
     /// Our bank hash, or `None` if the block was marked dead before its bank was frozen.
     pub bank_hash: Option<Hash>,
     pub dead_reason: Option<String>,
 }
 
-/// The cluster's result for a slot.
+/// The block id and bank hash that the cluster agreed on for a slot, with the proof of that agreement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterBlock {
     pub slot: Slot,
@@ -37,7 +37,7 @@ pub enum Evidence {
     Certificate { slot: Slot },
     /// More than two thirds of the stake signed votes for this bank hash.
     Votes { stake: u64, total_stake: u64 },
-    /// The node's own consensus code saw the cluster agree on the block, fetched it repeatedly and gave up.
+    /// Our consensus code saw the cluster agree on the block, but replay failed to reproduce it after refetching it.
     GaveUp,
 }
 
@@ -66,7 +66,7 @@ impl Comparator {
         self.cluster.get(&slot)
     }
 
-    /// Returns the cluster's results that have not been matched yet, in ascending order.
+    /// Returns the cluster's bank hashes that no replay result of ours has matched yet, in slot order.
     pub(super) fn pending(&self) -> impl Iterator<Item = &ClusterBlock> {
         self.cluster.values()
     }
@@ -76,7 +76,7 @@ impl Comparator {
         insert_bounded(&mut self.local, self.last_match, block.slot, block);
     }
 
-    /// Drops the results from `slot` on, because replay will compute them again. Returns them.
+    /// Removes and returns our replay results from `slot` on, because those slots will be replayed again.
     pub(super) fn forget_local_from(&mut self, slot: Slot) -> impl Iterator<Item = LocalBlock> {
         self.local.split_off(&slot).into_values()
     }
@@ -85,7 +85,7 @@ impl Comparator {
         insert_bounded(&mut self.cluster, self.last_match, block.slot, block);
     }
 
-    /// Appends the slots that are now known to be equal to `matched`, and returns the first block that differs.
+    /// Appends to `matched` the slots whose bank hash equals the cluster's, and returns the first block that differs.
     pub(super) fn advance(&mut self, matched: &mut Vec<Slot>) -> Option<ClusterBlock> {
         let mut next = self.last_match + 1;
         while let Some((&slot, &cluster)) = self.cluster.range(next..).next() {
@@ -123,5 +123,5 @@ fn insert_bounded<T>(map: &mut BTreeMap<Slot, T>, last_match: Slot, slot: Slot, 
     }
 }
 
-/// Slots that may wait for a comparison. Replay itself keeps no more than half as many unrooted blocks.
+/// The most slots that may await the bank hash comparison. It is at least twice replay's limit of unrooted blocks.
 pub(super) const PENDING_SLOTS_MAX: usize = 8_192;

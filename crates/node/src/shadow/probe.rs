@@ -1,4 +1,4 @@
-//! The hooks through which a running node reports to the shadow checker.
+//! The hooks through which replay reports its results to `validator shadow`, which compares them with the cluster's.
 
 use {
     super::{checker::BlockComponent, compare::LocalBlock},
@@ -22,7 +22,7 @@ use {
     tandem_types::{BlockId, BlockKey, Hash, Pubkey, Slot},
 };
 
-/// The node's end of the link to a checker. The default has no checker, and its hooks return at once.
+/// A handle that sends replay results to the `validator shadow` checker. The default handle discards them.
 #[derive(Clone, Default)]
 pub struct Probe(pub(super) Option<Sender<Observation>>);
 
@@ -30,7 +30,7 @@ pub(super) enum Observation {
     /// The first bank is loaded, and no block has been replayed yet.
     Started(Box<StartedNode>),
     Replayed(Box<(LocalBlock, BankDetails)>),
-    /// Replay has spent this much more time on the slot.
+    /// Replay has worked on `slot` for `time`, which adds to the slot's total replay time.
     Worked {
         slot: Slot,
         time: Duration,
@@ -43,7 +43,7 @@ pub(super) enum Observation {
     },
 }
 
-/// The checker's handles on the node. Its links never wait, because replay may be waiting for the checker.
+/// The shadow checker's handles on the node. Sends never block, since replay may itself be blocked on the checker.
 pub(super) struct StartedNode {
     pub node_state: Arc<NodeState>,
     pub exit: ExitLatch,
@@ -70,7 +70,7 @@ pub struct BankDetails {
     pub(super) dead_components: Vec<BlockComponent>,
 }
 
-/// Reports the time until it is dropped as replay time of one slot.
+/// A guard that, when dropped, reports its lifetime to the shadow checker as time spent replaying one slot.
 pub(crate) struct ReplayTimer {
     probe: Probe,
     slot: Slot,
@@ -92,7 +92,8 @@ impl Probe {
         });
     }
 
-    /// Reports a frozen block. A `waived` rule violation counts as a mismatch, because a voter would skip the block.
+    /// Reports a frozen bank to the shadow checker. `waived` is a block format violation that replay tolerated. It
+    /// counts as a mismatch, because a voting node would have skipped the block.
     pub(crate) fn frozen(&self, bank: &Bank, waived: Option<FormFault>) {
         self.send(|| {
             replayed(bank, bank.block_id(), waived.map(|fault| DeadReason::Form(fault).to_string()), Vec::new())
@@ -118,7 +119,7 @@ impl Probe {
         self.send(|| Observation::GaveUp { slot, wanted: wanted.to_string() });
     }
 
-    /// Starts a timer if `effect` is work on a block and a checker listens.
+    /// Starts measuring replay time if `effect` begins, executes or finishes a block, and shadow mode is on.
     pub(crate) fn time(&self, effect: &Effect) -> Option<ReplayTimer> {
         self.0.as_ref()?;
         let (Effect::Begin { slot, .. } | Effect::Execute { slot, .. } | Effect::Finish { slot }) = effect else {
@@ -127,7 +128,7 @@ impl Probe {
         Some(ReplayTimer { probe: self.clone(), slot: *slot, started: Instant::now() })
     }
 
-    /// Reports time that the workers have spent on a block while the stage did something else.
+    /// Adds to the replay time of `slot` the time that worker threads spent on it in the background.
     pub(crate) fn add_work_time(&self, slot: Slot, time: Duration) {
         self.send(|| Observation::Worked { slot, time });
     }

@@ -1,4 +1,4 @@
-//! The cluster's results under Tower BFT: the bank hash that more than two thirds of the stake voted for.
+//! Finds the bank hash that over two thirds of the stake voted for under Tower BFT, to compare it with ours.
 //!
 //! The votes are read from the blocks as signed transactions. Their outcome in our bank cannot be used, because the
 //! vote program rejects every vote for a hash that differs from ours.
@@ -17,7 +17,7 @@ use {
 
 #[derive(Default)]
 pub(super) struct Votes {
-    /// Votes for this slot and earlier ones are no longer needed.
+    /// The slot up to which our bank hashes have been compared with the cluster's, so older votes are not needed.
     compared: Slot,
     slots: BTreeMap<Slot, SlotVotes>,
     results: BTreeMap<Slot, ClusterBlock>,

@@ -20,13 +20,14 @@ pub(crate) struct AccountsStage {
     durable: Arc<DurablePoint>,
     exit: ExitLatch,
     advanced_at: Option<MonoTime>,
-    /// The interval between flushes on a quiet node. It starts short and doubles, so short runs keep most roots.
+    /// The time between accounts flushes under light load. It starts short and doubles, so that a node that is killed
+    /// soon after startup has most of its roots on disk.
     quiet_interval: Duration,
     is_disk_full: bool,
 }
 
 impl AccountsStage {
-    /// Creates the stage. Its first step warms the read cache and verifies the index, while replay already runs.
+    /// Creates the accounts stage. Its first step warms the read cache and verifies the accounts index, during replay.
     pub fn new(forks: Arc<Forks>, node_state: Arc<NodeState>, durable: Arc<DurablePoint>, exit: ExitLatch) -> Self {
         Self { forks, node_state, durable, exit, advanced_at: None, quiet_interval: INTERVAL_MIN, is_disk_full: false }
     }
@@ -74,7 +75,7 @@ impl Stage for AccountsStage {
 }
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The longest interval between flushes to disk, and so the most chain time to replay after a crash.
+/// The longest interval between accounts flushes, which bounds how many blocks must be replayed after a crash.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const QUIET_BYTES_MAX: u64 = 2 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
-//! The block engine stage logs in to BAM and the block engine while this machine owns the identity, as `BlockSources`
-//! decides, and publishes who supplies our blocks. It never waits for a server, and no stage waits for it.
+//! The block engine stage logs in to Jito's BAM and block engine while this machine owns the identity, and tells other
+//! stages which of the two supplies our transactions. It never waits for a server, and no stage waits for it.
 
 mod authority;
 mod intake;
@@ -55,7 +55,7 @@ struct ServiceConnection {
 }
 
 impl BlockEngineStage {
-    /// Creates the stage, which stays idle as long as no service is configured.
+    /// Creates the stage, which stays idle as long as neither a block engine nor BAM is configured.
     pub fn new(shared: Shared, out: BlockEngineOut, keys: EngineKeys, allows_private_addresses: bool) -> Self {
         let (lines, sources, verifiers, generations, pauses, next_route_check) = Default::default();
         Self {
@@ -222,7 +222,7 @@ impl BlockEngineStage {
         }
     }
 
-    /// Handles one event or some batches of a session, and returns whether there were any.
+    /// Handles the next event or waiting batches from the block engine or BAM. Returns false if there were none.
     fn serve(&mut self, service: Service) -> bool {
         let (ServiceConnection { session: Some(session), generation, .. }, Some(verifiers)) =
             (&mut self.lines[service as usize], &self.verifiers)
@@ -273,7 +273,7 @@ fn name_of(service: Service) -> &'static str {
     }
 }
 
-/// Returns whether the node may connect or send shreds to an address that a server or a registry has named.
+/// Returns whether an address from a Jito server is safe to contact: unicast, and public unless `allows_private`.
 fn is_allowed(address: SocketAddr, allows_private: bool) -> bool {
     let (is_private, is_link_local) = match address.ip().to_canonical() {
         IpAddr::V4(ip) => (ip.is_private() || ip.is_loopback(), ip.is_link_local() || ip.is_broadcast()),
@@ -283,7 +283,7 @@ fn is_allowed(address: SocketAddr, allows_private: bool) -> bool {
     is_host && !is_link_local && (allows_private || !is_private)
 }
 
-/// The stage polls the signing permit this often, because it gets no message when the identity's keys are locked.
+/// How often the stage checks that this machine may still sign as the validator, since no message reports a loss.
 const CHECK_PERMIT_EVERY: Duration = Duration::from_millis(20);
 const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);
 const CHECK_ROUTES_EVERY: Duration = Duration::from_secs(60);

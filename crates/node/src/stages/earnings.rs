@@ -1,5 +1,5 @@
-//! The earnings stage saves what each block of this machine earned once it is finalized or skipped, and copies the
-//! failover partner's records. It requests those after its newest copy, so a lost answer or restart leaves no gap.
+//! The earnings stage saves each of our blocks' earnings once it is finalized or skipped, and copies those of the
+//! failover partner. Each request resumes after the last copied slot, so a lost answer or restart leaves no gap.
 
 use {
     crate::{
@@ -26,7 +26,7 @@ pub struct EarningsStage {
 }
 
 impl EarningsStage {
-    /// Creates the stage, which reads its files in its first step.
+    /// Creates the stage. The saved block earnings under `ledger` are not read until its first step.
     pub fn new(shared: Shared, inbox: Rx<EarningsMessage>, ledger: PathBuf) -> Self {
         let (copied_until, epoch_total, next_request, has_warned) = Default::default();
         Self { shared, inbox, ledger, copied_until, epoch_total, next_request, has_warned }
@@ -102,5 +102,5 @@ impl Stage for EarningsStage {
 }
 
 const REQUEST_EVERY: Duration = Duration::from_secs(1);
-/// The most earnings records in one answer to the failover partner. An epoch's 10,000 then take under a minute.
+/// The most blocks in one earnings reply to the failover partner. At this size, 10,000 blocks sync in under a minute.
 const RECORDS_PER_ANSWER: usize = 200;

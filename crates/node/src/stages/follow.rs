@@ -1,5 +1,5 @@
-//! The follow stage tracks commitment levels under Alpenglow with the follower (`crates/commitment`), and publishes
-//! them. Under Tower BFT the voter determines them, so the Tower stage replaces this stage and reads its link.
+//! The follow stage tracks and publishes the processed, confirmed and finalized blocks under Alpenglow, using
+//! `crates/commitment`. Under Tower BFT the Tower stage does that instead, and takes over this stage's input channel.
 
 mod publisher;
 

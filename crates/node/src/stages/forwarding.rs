@@ -1,9 +1,9 @@
-//! The forwarding stage sends transactions to another node's QUIC forwards port. Those of staked senders go to the next
-//! leader, and those that a standby cannot relay go to the identity's owner. While BAM orders our blocks, it gets what
-//! still arrives at our own ports.
+//! The forwarding stage sends transactions to another node's QUIC forwards port. Staked senders' transactions go to the
+//! next leader. A standby sends the voting machine those that it cannot pass over their relay connection. While BAM
+//! orders our blocks, the transactions that still arrive at our own TPU ports are forwarded to BAM.
 //!
-//! Only the identity's owner has the stake that a leader's forwards port asks for. A standby therefore holds
-//! transactions for a leader for a moment, and sends them only if it takes over meanwhile.
+//! A leader's forwards port requires stake, which only the machine that owns the identity has. A standby therefore
+//! keeps transactions for a leader briefly, and sends them only if it takes over the identity meanwhile.
 
 use {
     super::{relay::Relay, tpu::priority_of},
@@ -42,7 +42,7 @@ pub struct ForwardingStage {
 struct Queue {
     waiting: BTreeMap<(Reverse<u64>, u64), (MonoTime, Bytes)>,
     arrivals: u64,
-    /// The time until which the bytes already sent use up the bandwidth limit.
+    /// The rate limiter's clock: when the bytes forwarded so far would have finished sending at the allowed rate.
     busy_until: MonoTime,
 }
 
@@ -152,14 +152,14 @@ impl Stage for ForwardingStage {
     }
 }
 
-/// How far ahead the leader to forward to is chosen. This and the next three limits are those of agave.
+/// Transactions are forwarded to the leader this many slots ahead. This and the next three limits match agave's.
 const SLOTS_AHEAD: u64 = 2;
 const LEADERS_CONNECTED: u64 = 4;
 const WAITING_MAX: usize = 16_384;
 const BYTES_PER_SECOND: u64 = 12_000_000;
-/// The largest burst, as time at the full forwarding rate. It fits into the QUIC client's queue for one peer.
+/// One burst may forward this much time's worth of the rate limit, which fits the QUIC client's queue for a peer.
 const BURST: Duration = Duration::from_millis(10);
-/// The longest that a transaction waits to be forwarded. By then its sender has repeated it.
+/// How long a transaction may wait to be forwarded. It is then dropped, because its sender will have retried.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 const UPKEEP_EVERY: Duration = Duration::from_millis(200);
 const ARRIVALS_PER_STEP: usize = 256;

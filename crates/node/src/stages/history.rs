@@ -101,7 +101,7 @@ impl Stage for HistoryStage {
         }
     }
 
-    /// Writes all pending blocks. The next start replays those that were not finalized.
+    /// Writes all pending blocks to the transaction history. The next startup replays those that were not finalized.
     fn stop(&mut self) {
         while let Ok(is_busy) = self.work(MonoTime::default()).inspect_err(|error| tracing::warn!("{error}")) {
             if !is_busy {

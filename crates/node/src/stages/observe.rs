@@ -17,7 +17,7 @@ use {
     tandem_wire::vote_tx::ParsedVote,
 };
 
-/// A converter from frozen banks to the Tower voter's `FrozenBlock`. Blocks share the towers that did not change.
+/// A converter from frozen banks to the Tower voter's `FrozenBlock`. It caches each vote account's parsed tower.
 pub struct Observer {
     vote_account: Option<Pubkey>,
     towers: HashMap<Pubkey, (VoteAccount, Arc<TowerState>)>,
@@ -135,7 +135,7 @@ fn tower_of(state: &VoteState) -> TowerState {
     TowerState { votes: state.votes.iter().map(lockout).collect::<VecDeque<_>>(), root: state.root }
 }
 
-/// The number of extra cached towers, of accounts without stake, that is tolerated before the cache is pruned.
+/// The cache of parsed towers is pruned once it exceeds twice the number of staked vote accounts by this many.
 const TOWERS_EXTRA: usize = 64;
 
 #[cfg(test)]

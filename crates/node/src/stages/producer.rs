@@ -1,5 +1,5 @@
-//! The producer stage makes the blocks of this identity. The leader driver (`crates/failover`) chooses and claims the
-//! slots. The builder fills them from the transaction pool, with workers that execute.
+//! The producer stage makes our leader blocks. The leader driver (`crates/failover`) reserves each slot in the vote
+//! store, so that only one machine produces it. The block builder then fills it from the transaction pool.
 
 mod builder;
 mod execute;
@@ -41,13 +41,13 @@ pub struct ProducerStage {
     links: ProducerLinks,
     lead: LeaderDriver,
     builder: BlockBuilder,
-    /// The pauses of the whole process that this stage has already handled.
+    /// The last freeze of the whole process (such as a VM pause) that this stage has reacted to.
     slept: SeenPause,
 }
 
 /// How early a leader slot is reserved in the vote store under Tower BFT: time for an etcd transaction and a retry.
 const CLAIM_LEAD: Duration = Duration::from_millis(150);
-/// The stage takes this many transactions, and as many bundles, before it looks at the clock again.
+/// The most transactions, and the most bundles, that the producer queues before it checks its deadlines again.
 const ARRIVALS_PER_STEP: usize = 64;
 
 impl ProducerStage {

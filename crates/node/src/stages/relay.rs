@@ -1,9 +1,9 @@
-//! The relay between the two machines of a pair, under Alpenglow.
+//! Relays network traffic between the two machines of a failover pair, under Alpenglow.
 //!
-//! Other validators keep sending to the old owner for a while after a handover. The machine that receives their
-//! certificates, votes and shreds therefore forwards them to the other machine, which verifies them like anything else
-//! from the network. Senders of transactions keep an address for minutes, so a machine that is not the owner relays
-//! their transactions without a time limit.
+//! After the identity is handed over, other validators keep sending to the old machine for a while. The machine that
+//! receives their certificates, votes and shreds therefore forwards them to the other machine, which verifies them like
+//! anything else from the network. Clients cache a TPU address for minutes, so a machine that does not own the identity
+//! relays their transactions without a time limit.
 //!
 //! The stages hand data to a [`Relay`] and never wait for it. `policy.rs` decides what is forwarded, `frame.rs` is the
 //! wire format, `link.rs` runs one connection, and `drain.rs` keeps forwarding after this node has lost the identity.
@@ -38,18 +38,18 @@ pub use {
     policy::{Ownership, is_own_leader, relays_everything},
 };
 
-/// The sending side of the relay. Clones share the queues. It does nothing while no machine has subscribed.
+/// A cloneable handle for relaying votes, shreds and transactions to the failover partner, if one is connected.
 #[derive(Clone, Default)]
 pub struct Relay(Arc<State>);
 
 struct State {
-    /// Certificates and votes have their own queue, so that they do not wait behind a large block.
+    /// The certificates and votes to relay. They have their own queue, so that they never wait behind a block's shreds.
     messages: broadcast::Sender<Frame>,
     shreds: broadcast::Sender<Frame>,
-    /// The queue of transactions and earnings records. It is served last, and only to peers that accept long frames.
+    /// The transactions and block earnings to relay. They are sent last, and only if the peer has `reads_long_frames`.
     transactions: broadcast::Sender<Frame>,
     subscribers: AtomicUsize,
-    /// Whether all votes and shreds are forwarded at the moment.
+    /// Whether all received votes and shreds are now relayed to the failover partner, not only those for our blocks.
     everything: AtomicBool,
     draining: AtomicBool,
     /// The certificates already sent to or received from the failover partner. Only the Votor stage locks this.
@@ -71,12 +71,12 @@ impl Default for State {
 }
 
 impl Relay {
-    /// Returns true while another machine receives what this one forwards.
+    /// Returns whether a failover partner is connected to receive the traffic that this machine relays.
     pub fn has_subscriber(&self) -> bool {
         self.0.subscribers.load(Relaxed) > 0
     }
 
-    /// Returns true once this node has lost the identity and only forwards until it exits.
+    /// Returns whether this node has lost the identity, and runs on only to relay traffic to the new voting machine.
     pub fn is_draining(&self) -> bool {
         self.0.draining.load(Relaxed)
     }
@@ -86,7 +86,7 @@ impl Relay {
         self.0.everything.store(everything, Relaxed);
     }
 
-    /// Forwards a certificate, unless it was forwarded before or came from the other machine.
+    /// Relays a certificate to the failover partner, unless it was already sent to or received from that machine.
     pub fn certificate(&self, proves: CertificateType, bytes: &[u8]) {
         if self.has_subscriber() && self.exchanged().insert(proves) {
             self.message(None, bytes);
@@ -101,7 +101,7 @@ impl Relay {
         }
     }
 
-    /// Forwards shreds of a block that this machine produces.
+    /// Relays the shreds of a block that this machine produces to the failover partner.
     pub fn own_shreds(&self, shreds: &[Shred]) {
         self.shreds(shreds);
     }
@@ -128,7 +128,7 @@ impl Relay {
         self.exchanged().contains(&proves)
     }
 
-    /// Records a verified certificate from the other machine, so that it is not sent back.
+    /// Records that a verified certificate came from the failover partner, so that it is not relayed back.
     pub fn note_received(&self, proves: CertificateType) {
         self.exchanged().insert(proves);
     }
@@ -156,6 +156,6 @@ impl Relay {
     }
 }
 
-/// The frames that each queue holds. A subscriber that falls further behind loses the oldest.
+/// The capacity of each relay queue, in messages. A failover partner that falls further behind loses the oldest.
 const QUEUE_MAX: usize = 8_192;
 const TRANSACTIONS_MAX: usize = 16_384;

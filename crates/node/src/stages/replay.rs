@@ -71,7 +71,7 @@ pub struct ReplayStage {
     dead: DeadBlocks,
     /// The snapshot intervals, or `None` if no snapshots are written.
     snapshots: Option<Intervals>,
-    /// The highest slot that an earlier run rooted in the blockstore.
+    /// The highest slot that was already rooted in the blockstore when this process started.
     rooted_before: Slot,
     roots: Roots,
     pace: ProgressMeter,
@@ -392,7 +392,7 @@ impl Stage for ReplayStage {
 }
 
 const INPUTS_A_STEP: usize = 64;
-/// The most blocks in execution at once. A block that waits for shreds must not hold up the others.
+/// The most blocks replayed concurrently. It is above 1 so that a block that lacks shreds does not stall other forks.
 const EXECUTING_MAX: usize = 4;
 const UNROOTED_MAX: usize = 4_096;
 const AHEAD_MAX: u64 = 1 << 16;

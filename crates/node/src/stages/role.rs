@@ -1,5 +1,5 @@
-//! The role stage runs the role driver (`crates/failover`). It reports the chain's state to the driver, answers admin
-//! requests, and publishes the node's status.
+//! The role stage runs the role driver (`crates/failover`), which decides whether this machine votes or stands by. The
+//! stage reports replay's progress to the driver, answers admin requests, and publishes the node's status.
 
 mod background_requests;
 mod chain;
@@ -67,7 +67,7 @@ pub struct RoleStage {
     step_downs: Option<StepDowns>,
 }
 
-/// The interval at which the chain's state is polled for the role machine.
+/// How often the role stage polls the banks for failover inputs, such as whether this node has caught up.
 const CHAIN_EVERY: Duration = Duration::from_millis(20);
 const STATUS_EVERY: Duration = Duration::from_millis(100);
 

@@ -216,7 +216,7 @@ fn route_to(
     route
 }
 
-/// The slots past the tip whose leaders get each transaction. The tip's leader may still be producing.
+/// The offsets from the newest slot whose leaders get each transaction. 0 is included as that slot may be unfinished.
 const SLOTS_AHEAD: [u64; 5] = [0, 1, 2, 4, 8];
 const SEND_EVERY: Duration = Duration::from_secs(2);
 const WAITING_MAX: usize = 16_384;
@@ -247,7 +247,7 @@ mod tests {
         }
     }
 
-    /// A client that copies the signature of another transaction must not keep that transaction from being sent.
+    /// Checks that retries are deduplicated by signature and message, so a copied signature suppresses no transaction.
     #[test]
     fn what_waits_is_known_by_its_signature_and_its_message() {
         let (now, mut waiting) = (MonoTime::default(), RetryQueue::default());

@@ -53,20 +53,20 @@ pub struct ShredStage {
     /// The arrival time of the first shred of each slot above the root.
     begun: BTreeMap<Slot, MonoTime>,
     complete: BTreeMap<Slot, MonoTime>,
-    /// The progress not yet sent to replay. It waits here because only each slot's newest value matters.
+    /// The shred arrivals not yet reported to replay, keyed by slot so that a newer report replaces an older one.
     progress: BTreeMap<Slot, tandem_ledger::Progress>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OwnSlotState {
     Open,
-    /// The blockstore has another version of the slot, so no more of our shreds are sent.
+    /// The blockstore already has a different block for our leader slot, so we send no more shreds of ours.
     Refused,
 }
 
 impl ShredStage {
-    /// Creates the shred stage. It sends from the first of `ports`, and its workers from the second, which must receive
-    /// nothing. `bell` wakes the stage when a worker is done.
+    /// Creates the shred stage. It sends from the first of `ports`. Retransmit workers send from the second, to which
+    /// no traffic may be addressed. `bell` wakes the stage when a worker is done.
     pub fn new(
         shared: Shared,
         out: ShredsOut,
@@ -264,8 +264,8 @@ impl ShredStage {
         Ok(())
     }
 
-    /// Stores our own shreds without syncing. After a crash, the vote store's record of our last leader slot keeps the
-    /// slot from being produced twice, and other nodes have the shreds that the blockstore lost.
+    /// Stores our own shreds without an fsync. Losing them in a crash is safe, because the vote store's record of our
+    /// last leader slot keeps the slot from being produced twice, and other nodes have the shreds.
     fn keep_own(&mut self, slot: Slot, is_first: bool, shreds: Vec<Shred>) -> Result<InsertReport, BlockstoreError> {
         if is_first {
             self.blockstore.begin_own_slot(slot)?;
@@ -370,11 +370,11 @@ fn blockstore_failure(error: BlockstoreError) -> Failure {
 }
 
 const PACKETS_A_STEP: usize = 256;
-/// The most threads that verify and recover shreds. One step's packets make four FEC sets.
+/// The most threads that verify and recover shreds. More would idle, as a batch of packets holds about four FEC sets.
 const POOL_MAX: usize = 4;
 const INPUTS_A_STEP: usize = 256;
 /// The deduper's capacity, which is the shreds of about thirty full blocks.
 const DEDUP_MAX: usize = 1 << 16;
-/// The write time above which the disk is reported as slow. Writes block only if the page cache is full of dirty data.
+/// A slower blockstore write is reported as a slow disk, as writes block only when dirty pages fill the page cache.
 const WRITE_USUAL_MAX: Duration = Duration::from_millis(100);
 const RESEND_AFTER: Duration = Duration::from_millis(5);

@@ -40,7 +40,7 @@ pub struct SnapshotStage {
     forks: Arc<Forks>,
     folder: PathBuf,
     how: SnapshotConfig,
-    /// The archives to announce, or `None` before the first full snapshot.
+    /// The snapshot archives whose hashes we announce in gossip, or `None` before the first full snapshot.
     trusted: Option<TrustedArchives>,
     announced: Option<(Pubkey, TrustedArchives)>,
     is_ready: bool,
@@ -227,7 +227,7 @@ impl SnapshotStage {
         Ok(())
     }
 
-    /// Makes an accounts store error fatal, except for a full disk, since the next snapshot repeats the write.
+    /// Fails on an accounts store write error. A full disk is only logged, since the next snapshot repeats the write.
     fn keep(&self, kept: Result<(), StoreError>) -> Result<(), Failure> {
         match kept {
             Err(error) if !error.is_full() => Err(Failure::caused(Status::Failed, &error)),
@@ -256,7 +256,7 @@ impl Stage for SnapshotStage {
     }
 }
 
-/// The full snapshot intervals after which the voting machine writes one itself, despite `--snapshots-on-standby`.
+/// With `--snapshots-on-standby`, the voting machine still writes a full snapshot once in this many full intervals.
 const OWNER_WRITES_EVERY: u64 = 4;
 const NOTE: &str = "archives";
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The store stage runs the store worker (`crates/failover`). It is the only stage that waits for the vote store.
+//! The store stage reads and writes the vote store, using `crates/failover`, so that no other stage blocks on it.
 
 mod file_checker;
 mod vote_file;
@@ -28,7 +28,7 @@ pub struct StoreStage {
 }
 
 impl StoreStage {
-    /// Creates the stage, and opens the vote store if the identity is known. Fails if that store forbids a start.
+    /// Creates the stage, and opens the vote store if the identity is known. Fails if that store is unsafe to use.
     pub fn new(out: StoreOut, requests: Rx<StoreRequest>, setup: StoreSetup) -> Result<Self, Failure> {
         Ok(Self { requests, worker: StoreWorker::new(setup)?, out, shared: None, blocks: None })
     }
@@ -38,7 +38,7 @@ impl StoreStage {
         Self { worker: self.worker.with_files(Box::new(vote_file::LedgerFiles::new(setup))), ..self }
     }
 
-    /// Makes the stage sync a block to disk before recording a vote for it, if the cluster depends on this voter.
+    /// Makes the stage sync a block to disk before recording a vote for it, if the cluster needs our stake to finalize.
     pub fn with_voted_blocks(self, blocks: VotedBlocks) -> Self {
         Self { blocks: Some(blocks), ..self }
     }

@@ -1,8 +1,8 @@
-//! Carries the events of replay, the producer and the follower into the log that gRPC subscribers read.
+//! Carries block, transaction and commitment events into the in-memory log that gRPC subscribers read.
 //!
-//! Replay, the producer and the follower put events into a bounded channel, which drops them when it is full. The
-//! stream stage shares that channel's lock with replay, so it runs at replay's priority. Subscribers filter and encode
-//! the updates on their own threads.
+//! Other stages put events into a bounded channel, which drops them when it is full. The stream stage shares that
+//! channel's lock with replay, so it must run at replay's thread priority to avoid stalling it. Subscribers filter and
+//! encode the updates on their own threads.
 
 use {
     crate::{
@@ -51,7 +51,7 @@ impl StreamTap {
         }
     }
 
-    /// Reports a bank that has executed nothing yet. `update_parent` is the parent that its UpdateParent marker names.
+    /// Reports a new bank to the gRPC stream. `update_parent` is the parent that its UpdateParent marker names.
     pub fn created(&self, bank: &Bank, update_parent: Option<BlockId>) {
         let writes = || bank.forks().accounts().block_writes(bank.slot()).unwrap_or_default();
         self.send(|| Input::Created {
@@ -67,14 +67,14 @@ impl StreamTap {
         run.into_iter().for_each(|run| self.send(|| Input::Executed(run)));
     }
 
-    /// Reports a frozen bank that is not rooted yet.
+    /// Reports to the gRPC stream that `bank` is frozen. It must not be rooted yet.
     pub fn frozen(&self, bank: &Bank) {
         let writes = || bank.forks().accounts().block_writes(bank.slot()).unwrap_or_default();
         let meta = || BlockRecord::new(bank, Vec::new());
         self.send(|| Input::Frozen { bank: ref_of(bank), hash: bank.hash(), writes: writes(), meta: meta() });
     }
 
-    /// Reports a block that is invalid, or that our producer has given up.
+    /// Reports to the gRPC stream that a block is invalid, or that our producer has abandoned it.
     pub fn dead(&self, slot: Slot, bank: Option<&Arc<Bank>>, reason: &str) {
         self.send(|| Input::Dead { slot, bank: bank.map(|bank| bank.id()), reason: reason.to_owned() });
     }

@@ -41,7 +41,7 @@ struct StageIo {
     shared: Shared,
     out: VoteOut,
     publisher: Publisher,
-    /// PoH resets for the producer, held until our vote is sent to the vote store so that they do not delay it.
+    /// PoH resets for the producer. They are sent after our vote goes to the vote store, so that the vote is not late.
     resets: Vec<ProducerInput>,
     /// The reason and slot of the last withheld vote.
     held: Option<(&'static str, Slot)>,

@@ -1,8 +1,8 @@
-//! The TPU stage verifies the transactions that come over QUIC or the pair's relay, and the votes that come over UDP.
-//! It gives them to the producer, passes on those that are meant for another machine, and tells the voter of votes.
+//! The TPU stage verifies transactions from QUIC and from the failover partner, and votes from UDP. It passes them to
+//! the producer, forwards those that are meant for another machine, and reports votes to the Tower stage.
 //!
-//! The TPU stage takes no transactions while the producer is behind. The QUIC servers then stop reading, so that
-//! senders wait.
+//! It takes no transactions while the producer's input is full. The QUIC servers then stop reading, which pushes back
+//! on the senders.
 
 use {
     super::{
@@ -196,7 +196,7 @@ pub fn verify_transaction(bytes: &[u8]) -> Option<VerifiedTransaction> {
     verify_each(&[bytes], |_, _| true).pop().flatten()
 }
 
-/// Returns for each packet its transaction, if that is well formed, wanted and signed. `is_wanted` gets the index too.
+/// Parses and sigverifies packets. An entry is `None` if it is invalid or fails `is_wanted(index, transaction)`.
 pub fn verify_each(
     packets: &[&[u8]],
     is_wanted: impl Fn(usize, &VersionedTransaction) -> bool,
@@ -226,8 +226,8 @@ pub fn is_simple_vote(transaction: &VersionedTransaction) -> bool {
     is_legacy && transaction.signatures.len() <= 2 && program == Some(&solana_vote_interface::program::ID)
 }
 
-/// A bounded packet deduper with a secret hash key. It forgets its older half when the newer one is full or old,
-/// because a client resends a transaction that was lost to a full queue or an abandoned block.
+/// A bounded packet deduper with a secret hash key. It keeps two generations of hashes, and drops the older when the
+/// newer is full or old. It must forget, so that a client can resend a transaction that this node lost.
 struct Deduper {
     hasher: RandomState,
     newer: HashSet<u64>,
@@ -255,7 +255,7 @@ impl Deduper {
         }
     }
 
-    /// Returns whether the packet is new. All bytes count, so that a copied signature cannot block a valid transaction.
+    /// Returns whether the packet is new. It hashes all bytes, so a copied signature cannot suppress a transaction.
     fn is_new(&mut self, bytes: &[u8]) -> bool {
         let hash = self.hasher.hash_one(bytes);
         if self.older.contains(&hash) || self.newer.contains(&hash) {
@@ -272,7 +272,7 @@ const BATCH_MAX: usize = 512;
 const PRODUCER_FILL_PERCENT_MAX: usize = 40;
 const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);
 const SEEN_MAX: usize = 1 << 18;
-/// The time for which a packet is remembered. It is shorter than the two seconds after which clients resend.
+/// How long the deduper remembers a packet. Clients resend after two seconds, and those retries must get through.
 const SEEN_FOR: Duration = Duration::from_millis(1_200);
 
 #[cfg(test)]

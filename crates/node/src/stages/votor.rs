@@ -1,4 +1,4 @@
-//! The Votor stage runs the Votor driver (`crates/failover`), which votes under Alpenglow or only follows on a standby.
+//! The Votor stage runs Alpenglow consensus (`crates/failover`). On a standby it tracks certificates without voting.
 //!
 //! `intake.rs` reads the other voters' messages, `sigverify.rs` verifies their votes, and `voters.rs` lists the voters.
 

@@ -55,6 +55,6 @@ impl Drop for Announcer {
     }
 }
 
-/// The delay before progress is shown. In a quicker startup, the admin socket appears only once all methods work.
+/// How long startup runs before the admin socket opens to show progress. A faster startup never exposes a partial API.
 const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
 const UPDATE_EVERY: Duration = Duration::from_secs(1);

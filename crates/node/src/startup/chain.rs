@@ -49,8 +49,8 @@ pub fn open_history(config: &Config, root: &Bank) -> Result<Option<DiskWriter>, 
     })
 }
 
-/// Downloads the genesis and snapshots that the node lacks. `kept` is the root on disk and its age. Returns the
-/// archives that were downloaded in several pieces.
+/// Downloads the genesis and snapshots that the node lacks. `kept` is the root slot on disk and its age. Returns the
+/// archives that were assembled from several partial downloads.
 pub fn fetch_missing(
     config: &Config,
     blockstore: &BlockstoreReader,
@@ -131,8 +131,8 @@ pub fn load_genesis(config: &Config, blockstore: &BlockstoreReader) -> Result<Ge
     Ok(genesis)
 }
 
-/// Returns whether the operator has set this node to join, bootstrap or restart its cluster. The new-cluster marker
-/// lasts until the node votes, or has a root or an entrypoint. `restarted` is the slot of a cluster restart.
+/// Returns whether this node joins, bootstraps or restarts a cluster (at the slot `restarted`), and the marker file
+/// that permits bootstrapping. That marker is removed once the node votes, or has a root or an entrypoint.
 pub fn cluster_start(
     config: &Config,
     root: Slot,

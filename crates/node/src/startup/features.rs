@@ -9,7 +9,8 @@ use {
     tandem_types::FeatureSettings,
 };
 
-/// Refuses operator-bound feature gates on a Tower BFT voter, where no footer reveals a wrong binding before voting.
+/// Refuses to let the operator assign feature gate addresses on a node that votes under Tower BFT. Its blocks have no
+/// footer with the leader's bank hash, so a wrong address would go unnoticed until we had voted for a wrong hash.
 pub fn check(config: &Config, root: &Bank, settings: &FeatureSettings) -> Result<(), BindError> {
     let is_safe = settings.bound.is_empty() || root.is_alpenglow() || !config.voting;
     if is_safe { Ok(()) } else { Err(BindError::TowerVoter) }

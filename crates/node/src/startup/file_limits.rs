@@ -34,7 +34,7 @@ pub fn divide_limit() -> Result<FileLimits, Failure> {
     })
 }
 
-/// Logs how the open-file limit is divided. It is called once nothing else can refuse the start.
+/// Logs how the open-file limit is divided among the node's parts, and warns if the limit is low.
 pub fn log_limits(shares: &FileLimits) {
     let FileLimits { ledger, admin, echo, rpc, allowed } = shares;
     let message = format!(
@@ -79,12 +79,12 @@ fn raise() -> u64 {
     }
 }
 
-/// The files that the node needs for itself. A lone Alpenglow node keeps 56 open. The rest is for etcd, the other
-/// machine of the pair, the transaction history, and files that are being written.
+/// The file descriptors reserved for the node's own work. An Alpenglow node without peers keeps 56 open. The rest are
+/// for etcd, the failover partner, the transaction history, and files that are being written.
 const RESERVE: u64 = 90;
 const REMEDY: &str = "allow more with LimitNOFILE=1000000 in the systemd unit, or `ulimit -n` before the start";
 const OUTSIDE_MIN: u64 = 18;
-/// The lowest accepted open-file limit, enough for a lone Tower BFT node. From here to `RESERVE`, startup only warns.
+/// The lowest open-file limit that startup accepts, with a warning. It is enough for a Tower BFT node without peers.
 const FILES_MIN: u64 = 64;
 const FILES_USUAL: u64 = 1_024;
 const LEDGER_MAX: usize = 64;

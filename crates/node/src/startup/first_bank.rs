@@ -36,14 +36,15 @@ pub struct Start {
     pub shred_version: u16,
 }
 
-/// A callback that downloads missing snapshots, given the local root and its age. It returns those fetched in pieces.
+/// A callback that downloads missing snapshots, given the local root slot and its age. It returns the archives that
+/// were assembled from several partial downloads.
 pub type Fetch<'a> = dyn Fn(ArchiveNeed, Option<(Slot, Duration)>) -> Result<Vec<PathBuf>, Failure> + 'a;
 
 /// The bank that the node starts from, and the snapshot archives that it came from.
 pub type LoadedBank = (FirstBank, Option<TrustedArchives>);
 
-/// Fetches what is missing, and loads the newest state that the node can have. After a long load it asks the cluster
-/// for a newer incremental snapshot, because repair and replay would take much longer for those slots.
+/// Downloads missing snapshots, and loads the newest available bank. If loading took long, it asks the cluster for a
+/// newer incremental snapshot, because that is much faster than repairing and replaying the slots missed meanwhile.
 pub fn load(
     config: &Config,
     accounts: &StartAccounts<'_>,
@@ -85,8 +86,8 @@ pub fn load(
     Ok((genesis, loaded))
 }
 
-/// Loads an incremental archive on top of the last root, archives that are newer than that root, the root itself, or
-/// the genesis: the first of these that works.
+/// Loads the first bank from the first source that works: an incremental snapshot on top of the root on disk, snapshots
+/// newer than that root, that root alone, or the genesis.
 fn newest_bank(
     config: &Config,
     genesis: &Genesis,
@@ -191,8 +192,8 @@ fn apply_increment(
     Ok(Some((first, full.map(|full| TrustedArchives { full, incremental: Some(name) }))))
 }
 
-/// Downloads again the snapshots that were fetched in pieces and cannot be loaded, because not every node writes the
-/// same bytes for the same state. Returns whether there may be a better archive now.
+/// Refetches unloadable snapshots that were assembled from partial downloads, and returns whether that succeeded. Parts
+/// from different nodes may not fit together, because their archives of one slot need not be byte-identical.
 fn fetch_again(in_pieces: &[PathBuf], fetch: impl FnOnce() -> Result<Vec<PathBuf>, Failure>) -> bool {
     if in_pieces.is_empty() {
         return false;

@@ -1,4 +1,4 @@
-//! Saves the last seen state of an identity's vote store in the ledger folder, so that it survives a restart (I6).
+//! Saves the vote store's last seen id and revision in the ledger folder, to detect its rollback across a restart.
 
 use {
     crossbeam_channel::{Receiver, Sender, bounded},
@@ -18,7 +18,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Returns the vote store state that earlier runs last saw, and the storage for this run. Fails if the file is damaged.
+/// Loads the vote store's id and revision as last seen before this restart, and their writer. Fails on a damaged file.
 pub fn open(ledger: &Path, identity: &Pubkey) -> Result<(Option<LastSeen>, Box<dyn LastSeenStorage>), Failure> {
     let path = file_of(ledger, identity);
     let known = match fs::read(&path) {
@@ -50,7 +50,7 @@ pub fn file_of(ledger: &Path, identity: &Pubkey) -> PathBuf {
     ledger.join(format!("seen-{identity}.json"))
 }
 
-/// A writer of the last seen vote store state. It uses a background thread, so that voting never waits for the disk.
+/// A writer that saves the vote store's last seen revision on a background thread, so voting never waits for the disk.
 struct LastSeenFile {
     orders: Sender<SaveRequest>,
     next: Instant,
@@ -100,7 +100,8 @@ fn write(path: &Path, inbox: &Receiver<SaveRequest>) {
     }
 }
 
-/// How often the last seen vote store state is saved. A lost save weakens rollback detection, but is no false alarm.
+/// How often the vote store's last seen revision is saved to disk. If a crash loses a save, a small rollback of the
+/// vote store may go undetected, but none is ever reported wrongly.
 const KEEP_EVERY: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

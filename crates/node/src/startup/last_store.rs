@@ -1,5 +1,5 @@
 //! Records in the ledger folder which kind of vote store each identity last used. A validator started without
-//! `--tower-storage etcd` by mistake would otherwise open an empty file store, and vote as an unfenced twin (I7).
+//! `--tower-storage etcd` by mistake would otherwise open an empty file store, and vote while its partner does too.
 
 use {
     std::{fs::File, path::Path},
@@ -20,7 +20,7 @@ pub enum Kind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
     None,
-    /// The vote store changed between file and etcd. The old store's id and revisions no longer apply, its votes do.
+    /// The vote store changed between file and etcd. Its saved id and revision are void, but earlier votes still bind.
     OtherKind,
 }
 

@@ -49,13 +49,13 @@ pub fn begins_after(config: &Config, root: &Bank) -> Result<Option<Slot>, Failur
     }
 }
 
-/// Returns true if a hard fork belongs to the cluster restart from the snapshot of `slot`. Restart instructions name
-/// the last replayed block or the slot after it, and the snapshot is of either.
+/// Returns whether the hard fork at `fork` belongs to a cluster restart from the snapshot of `slot`. They may differ by
+/// one, because restart instructions may use either the last replayed slot or the next for each of them.
 fn is_fork_of(fork: Slot, slot: Slot) -> bool {
     fork.abs_diff(slot) <= 1
 }
 
-/// Describes the chain's last Alpenglow hard fork, which determines the vote history that binds this validator.
+/// Describes the chain's last Alpenglow hard fork. Each hard fork starts a new vote history, so this selects ours.
 pub fn fork_of(root: &Bank, begins_after: Option<Slot>, shred_version: u16) -> ChainFork {
     let forks = root.hard_forks();
     let mut forks = forks.iter().rev();

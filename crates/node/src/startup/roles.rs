@@ -1,4 +1,4 @@
-//! Decides whether this node is a primary or a secondary, which key it starts with, and the role machine's settings.
+//! Decides whether this node is its failover pair's primary or secondary, its initial key, and its failover settings.
 
 #[cfg(test)]
 mod tests;
@@ -25,8 +25,8 @@ pub struct Role {
     pub identity: Option<Pubkey>,
 }
 
-/// Decides the role from the flags and from the bank that the node starts with. That bank may be old: the vote account
-/// may be created later, or may have changed its identity since.
+/// Decides whether this node is the primary or the secondary, from the flags and the vote account in the first bank.
+/// That bank may be old: the vote account may be created later, or may have changed its identity since.
 pub fn role_of(config: &Config, genesis: &Bank) -> Role {
     let secondary = |identity| Role { configured: role_config::ConfiguredRole::Secondary, identity };
     let Some(vote_account) = config.vote_account.filter(|_| config.voting) else { return secondary(None) };
@@ -49,9 +49,9 @@ pub fn role_of(config: &Config, genesis: &Bank) -> Role {
     secondary(named)
 }
 
-/// Builds the keyring. With etcd, a primary starts under a throwaway key so that two machines never gossip as one
-/// identity. With a file store it uses its identity at once, like agave. Turbine would otherwise lose the shreds whose
-/// tree is rooted at that stake, and a new cluster would depend on repair.
+/// Builds the keyring. With etcd, a primary starts under a throwaway key, so that two machines never gossip as one
+/// identity. With a file vote store it gossips as its identity at once, like agave, because Turbine shreds routed
+/// through a staked node that is absent from gossip are lost, and a new cluster would have to repair them.
 pub fn keyring_of(config: &Config, role: Role) -> Result<Keyring, Failure> {
     let copy = |key: &Keypair| {
         Keypair::try_from(&Zeroizing::new(key.to_bytes())[..])

@@ -17,11 +17,11 @@ use {
 #[derive(Debug)]
 pub struct History {
     pub machine_id: String,
-    /// This machine's recent validator processes. Up to 0.2.0, the vote store names the identity's owner only by these.
+    /// The ids of this machine's past validator processes, as vote stores from Tandem 0.2.0 and older name no machine.
     pub dead_runs: Vec<InstanceId>,
 }
 
-/// Durably records this process before it claims the identity, and returns earlier ones. Needs the ledger's lock.
+/// Saves this process's id in the locked ledger folder, and returns earlier ids. Must precede claiming the identity.
 pub fn record(ledger: &Path, host: &str, run: InstanceId) -> Result<History, Failure> {
     let path = file_of(ledger);
     let text = match fs::read(&path) {
@@ -49,7 +49,7 @@ pub fn file_of(ledger: &Path) -> PathBuf {
     ledger.join("runs")
 }
 
-/// Parses the process ids in the `runs` file. Other lines, such as the machine id, are skipped as in older releases.
+/// Parses the ids of earlier validator processes in the `runs` file, skipping other lines such as the machine id.
 fn parse(text: &str) -> Vec<InstanceId> {
     let run = |line: &str| {
         let is_one = line.len() == 32 && line.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -60,7 +60,8 @@ fn parse(text: &str) -> Vec<InstanceId> {
 }
 
 const MACHINE: &str = "machine ";
-/// The most process ids kept. The vote store may name an older one, if later processes never claimed the identity.
+/// The most process ids in the `runs` file. One is not enough, because the vote store still names an older process as
+/// the identity's owner if the later ones never claimed it.
 const RUNS_MAX: usize = 16;
 
 #[cfg(test)]

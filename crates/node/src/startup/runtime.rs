@@ -1,4 +1,4 @@
-//! Starts the thread pools of the process: that of replay, and those of everything that waits on sockets.
+//! Starts the process's thread pools: one for replay, and the tokio runtimes for QUIC, RPC, gRPC and etcd.
 
 use {
     crate::{
@@ -41,7 +41,7 @@ impl QuicRuntimes {
     }
 }
 
-/// Starts the threads for the admin socket, etcd and the pair's port.
+/// Starts the tokio runtime for the admin socket, the etcd client and connections with the failover partner.
 pub fn start() -> Result<Runtime, Failure> {
     build(
         Builder::new_multi_thread()
@@ -51,7 +51,7 @@ pub fn start() -> Result<Runtime, Failure> {
     )
 }
 
-/// Starts the threads for JSON-RPC. They have a low priority, so that replay and votes come first however many ask.
+/// Starts the threads for JSON-RPC. Their priority is low, so that RPC load cannot slow down replay or voting.
 pub fn start_for_clients(threads: usize) -> Result<Runtime, Failure> {
     let builder = &mut Builder::new_multi_thread();
     builder.thread_name("tandem-rpc").worker_threads(threads);
@@ -73,7 +73,7 @@ fn build(builder: &mut Builder) -> Result<Runtime, Failure> {
     builder.enable_all().build().map_err(|error| Failure::failed(format!("starting the async runtime: {error}")))
 }
 
-/// The most threads for blocking work other than account scans, so that the stages keep their cores.
+/// The most blocking threads of a tokio runtime, besides those for account scans, so that the stages keep their cores.
 const BLOCKING_THREADS_MAX: usize = 8;
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ pub enum Store {
 pub const CALL_DEADLINE: Duration = Duration::from_millis(1_000);
 /// A start waits this long for etcd's first answer.
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
-/// The most keys read to find a file vote store's identity. It has a handful, plus one for each recent takeover.
+/// The most keys scanned to learn which identity a file vote store belongs to. A real store has far fewer.
 const SCANNED_KEYS_MAX: u32 = 10_000;
 
 /// Opens and checks the vote store, so that a wrong certificate is reported now and not at the first vote. With
@@ -198,7 +198,7 @@ impl Store {
         }
     }
 
-    /// Watches the identity's owner and intent keys in etcd to speed up handovers. It replaces any earlier watch.
+    /// Watches etcd for handover requests and a new owner of the identity, to react sooner. Replaces any earlier watch.
     pub fn watch(
         &self,
         genesis_hash: &Hash,

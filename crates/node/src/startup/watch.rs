@@ -1,4 +1,4 @@
-//! Forwards etcd's watch events to the role stage.
+//! Tells the role stage at once when etcd reports a change in the identity's ownership or a handover request.
 
 use {
     crate::topology::RoleInput,

@@ -115,7 +115,7 @@ pub struct DivergentBlock {
     pub is_last: bool,
 }
 
-/// News of the chain for the stage that follows it: the follow stage under Alpenglow, the Tower stage under Tower BFT.
+/// A block or consensus event for the stage that tracks commitment: the follow stage (Alpenglow) or the Tower stage.
 pub enum ChainInput {
     Frozen {
         bank: Arc<Bank>,
@@ -134,13 +134,13 @@ pub enum ChainInput {
     },
 }
 
-/// News of blocks for the Votor stage, which votes under Alpenglow.
+/// A block event from replay, repair or the producer for the Votor stage, which votes under Alpenglow.
 pub enum VotorInput {
-    /// Replay has frozen this block. The parent is included because a rooted bank no longer has it.
+    /// Replay has frozen this block. `parent` is passed along because a bank drops its parent once it is rooted.
     Frozen { block: Block, parent: Block, at: MonoTime },
     /// This finalized block is malformed, and must not get our Notarize vote. Its `Frozen` message comes next.
     Malformed { block: Block, parent: Block },
-    /// Repair has all shreds of this block, which replay may never execute.
+    /// Repair has fetched this whole block, so Votor learns its parent even if replay never executes it.
     Received { block: Block, parent: Block },
     /// Verified certificates from a block's footer.
     Certificates(Vec<Certificate<AggregateSignature>>),
@@ -170,7 +170,7 @@ pub enum ProducerInput {
     SlotRefused(Slot),
     /// The blockstore refused our shreds for this slot, because it has another version.
     OwnRefused(Slot),
-    /// The role machine lets this node lead for `identity`.
+    /// This machine now owns `identity`, so the producer may make blocks in its leader slots.
     Allow {
         identity: Pubkey,
         permit: Permit,
@@ -235,7 +235,7 @@ pub enum EarningsMessage {
 pub enum RoleInput {
     Event(tandem_role::event::Event),
     Request(RoleRequest),
-    /// The vote store has granted our claim of the identity, and returns the tower and leader slot watermark to adopt.
+    /// This machine now owns the identity in the vote store, and must adopt the stored tower and last leader slot.
     Claimed(Box<tandem_tower_storage::Claim>),
     /// The Tower or Votor stage has checked the identity's earlier votes, which it adopts in a takeover.
     Prepared(PreparedHistory),
@@ -245,7 +245,7 @@ pub enum RoleInput {
         alive: bool,
     },
     Failover(FailoverInput),
-    /// A newer snapshot is here. The node starts again from it, unless it has claimed the identity meanwhile.
+    /// A newer snapshot was downloaded. The node restarts from it, unless it has claimed the identity meanwhile.
     RestartIfStandby,
 }
 

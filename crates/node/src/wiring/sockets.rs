@@ -99,7 +99,7 @@ impl Ports {
         })
     }
 
-    /// Starts one receiving thread for each kind of packet, and the checks of the sockets.
+    /// Starts a receiver thread for each kind of UDP packet, and the checks for closed ports and kernel packet drops.
     pub fn receive(&self, writers: &Writers, node_state: &Arc<NodeState>) -> Result<Vec<JoinHandle<()>>, Failure> {
         let receivers = [
             (&self.gossip, "rx-gossip", &writers.gossip_packets),
@@ -118,7 +118,7 @@ impl Ports {
             .collect()
     }
 
-    /// Reports the buffer sizes and starts the port check. Returns the thread that counts the kernel's drops.
+    /// Logs socket buffer sizes and starts the reachability check. Returns the thread that counts kernel packet drops.
     fn start_checks(&self, node_state: &Arc<NodeState>) -> Result<JoinHandle<()>, Failure> {
         let mut inbound = vec![
             (&self.gossip, Some(SocketTag::Gossip), "gossip"),

@@ -1,4 +1,4 @@
-//! Constructs each stage with its links and doorbell, and starts its thread.
+//! Constructs each pipeline stage with its channels and wake-up signal, and starts its thread.
 
 use {
     super::{contacts, failover, node::Node},

@@ -1,5 +1,5 @@
-//! Plays two machines and one receiver in steps of a quarter of a second. The machines see each other's state once a
-//! second, and a dead machine stays visible for five.
+//! Tests when, and from which machine, a failover pair sends health notifications to a chat. Simulated time advances in
+//! 250 ms steps. Each machine publishes what it has sent once a second, which stays visible for 5 s if it dies.
 
 use {
     super::*,

@@ -15,13 +15,13 @@ pub fn init(args: &CertsInitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A name that only the validators' certificates have, so that etcd can refuse its members' certificates as clients.
+/// A DNS name in validators' certificates only. etcd requires it of clients, so a server's certificate cannot be one.
 pub const CLIENT_NAME: &str = "validator.tandem.invalid";
 
 /// An etcd member's name, and the hosts that its certificate is valid for.
 type Member = (String, Vec<String>);
 
-/// Writes the authority and all certificates. Returns the etcd members and validator machines that got one.
+/// Writes the CA and all TLS certificates. Returns the etcd members and validator machines that got a certificate.
 pub fn make(args: &CertsInitArgs) -> Result<(Vec<Member>, Vec<String>), Failure> {
     let members = members(args)?;
     let machines = machines(args, &members)?;

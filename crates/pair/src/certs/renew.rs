@@ -21,7 +21,7 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// Reads the authority in a folder that `validator certs init` has written.
+    /// Reads the certificate authority from a folder that `validator certs init` has written.
     pub fn load(dir: &Path) -> Result<Self, Failure> {
         load(dir).map(|(issuer, _)| issuer)
     }

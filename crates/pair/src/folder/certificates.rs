@@ -1,4 +1,4 @@
-//! Issues the certificates in the pair's folder.
+//! Issues and renews the TLS certificates of etcd and the validators in a failover pair's configuration folder.
 
 use {
     super::{Folder, Machine},
@@ -11,12 +11,12 @@ use {
 };
 
 impl Folder {
-    /// Gives every certificate a new key and another year.
+    /// Reissues every etcd and validator TLS certificate with a new key, valid for another year.
     pub fn renew_certificates(&mut self) -> Result<(), Failure> {
         self.reissue_all(&self.issuer()?)
     }
 
-    /// Makes a new authority, so that no earlier certificate is accepted any more.
+    /// Creates a new certificate authority, so that no earlier TLS certificate of the pair is accepted any more.
     pub fn replace_authority(&mut self) -> Result<(), Failure> {
         let (authority, key) = Authority::create(AUTHORITY, AUTHORITY_DAYS).map_err(Failure::failed)?;
         self.write(&format!("certs/{AUTHORITY}-key.pem"), key);
@@ -41,10 +41,10 @@ impl Folder {
         Ok(())
     }
 
-    /// Shuts out every client certificate that has been issued so far, once etcd has restarted.
+    /// Makes etcd reject all client certificates issued so far, from its next restart on.
     ///
-    /// etcd admits a client by one name in its certificate. Both validators get a certificate that also has a new name,
-    /// and etcd then asks for that one. A list of revoked certificates could miss one from before a renewal.
+    /// etcd admits only clients whose certificate has a configured host name. This picks a new name, and reissues both
+    /// validators' certificates with it. A revocation list is not used, as it could miss a since-renewed certificate.
     pub fn rotate_client_name(&mut self) -> Result<(), Failure> {
         let (issuer, name) =
             (self.issuer()?, format!("validator-{:.8}.tandem.invalid", random_instance_id().to_string()));

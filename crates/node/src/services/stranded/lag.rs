@@ -9,7 +9,7 @@ use {
 pub enum Lag {
     /// The node has replayed no block, although the cluster is far ahead.
     Stuck,
-    /// The node is so far behind that a start would fetch a snapshot, and replay gains too little.
+    /// The node lags by more than `--maximum-local-snapshot-age`, and replay is closing the gap too slowly.
     Slow,
 }
 
@@ -26,8 +26,8 @@ impl LagWatch {
         Self { local_age_max, samples: VecDeque::new() }
     }
 
-    /// Samples our tip and the slot that a third of the stake has reached, and returns why waiting will not let this
-    /// node catch up, if so. A halted cluster is never ahead.
+    /// Records our newest slot `tip` and the slot `cluster_tip` that a third of the stake has reached. Returns why this
+    /// node will not catch up by waiting, or `None` if it still may.
     pub fn observe(&mut self, now: Duration, tip: Slot, cluster_tip: Slot) -> Option<Lag> {
         let behind = cluster_tip.saturating_sub(tip);
         if behind < BEHIND_MIN {
@@ -52,14 +52,14 @@ impl LagWatch {
 /// The slots by which a node must lag during a whole `WINDOW` to count as unable to catch up.
 const BEHIND_MIN: u64 = 64;
 const WINDOW: Duration = Duration::from_secs(30);
-/// The longest acceptable catch-up by replay. Fetching and applying a mainnet incremental snapshot takes less.
+/// The longest acceptable time to catch up by replay. Beyond it, a mainnet incremental snapshot is the faster way.
 const REPLAY_TIME_MAX: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the first second with a verdict, for a node that starts `behind` and replays `speed` slots a second.
+    /// Returns when and why `LagWatch` gives up on a node `behind` slots back. Speeds are in slots per second.
     fn first_verdict(behind: u64, speed: u64, cluster_speed: u64) -> Option<(u64, Lag)> {
         let mut watch = LagWatch::new(2_500);
         (0..600).find_map(|second| {

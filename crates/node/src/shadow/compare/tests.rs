@@ -1,6 +1,6 @@
 use super::*;
 
-/// Slot and version determine the hash: version 0 is the cluster's.
+/// Returns a fake hash for one of a slot's duplicate blocks. The cluster agrees on the block with `version` 0.
 fn hash(slot: Slot, version: u8) -> Hash {
     let mut bytes = [version; 32];
     bytes[..8].copy_from_slice(&slot.to_le_bytes());
@@ -21,7 +21,7 @@ fn finalized(slot: Slot) -> ClusterBlock {
     ClusterBlock { slot, block_id, bank_hash, evidence: Evidence::Certificate { slot } }
 }
 
-/// Returns the slots that match and the slot that differs.
+/// Adds our blocks and the cluster's to `comparator`, and returns the matching slots and the first mismatch.
 fn compare(comparator: &mut Comparator, local: &[LocalBlock], cluster: &[Slot]) -> (Vec<Slot>, Option<Slot>) {
     local.iter().for_each(|block| comparator.add_local(block.clone()));
     cluster.iter().for_each(|slot| comparator.add_cluster(finalized(*slot)));

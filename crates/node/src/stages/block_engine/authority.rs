@@ -1,4 +1,4 @@
-//! Acts for the identity in one block engine or BAM session, while this machine has recent proof that it owns it.
+//! Signs block engine and BAM logins with the identity key, while this machine is known to own the identity.
 
 use {
     crate::shared::Shared,
@@ -13,7 +13,7 @@ pub(super) struct SessionAuthority {
     shared: Shared,
     keys: EngineKeys,
     owner: Arc<(Pubkey, Permit)>,
-    /// The pauses of the whole process that were noticed so far, and when the last one was noticed.
+    /// The process freezes (such as a VM pause) that this session has noticed, and when it noticed the last one.
     pauses: Mutex<(SeenPause, MonoTime)>,
 }
 

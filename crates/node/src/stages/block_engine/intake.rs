@@ -83,7 +83,7 @@ impl Intake<'_> {
     }
 }
 
-/// Returns a bundle of one to five distinct transactions that are all well formed and signed.
+/// Verifies a bundle. Returns `None` unless it has one to five distinct, well-formed, validly signed transactions.
 fn verify_bundle(packets: &[Vec<u8>]) -> Option<Vec<VerifiedTransaction>> {
     if !(1..=BUNDLE_TRANSACTIONS_MAX).contains(&packets.len()) {
         return None;

@@ -18,7 +18,7 @@ use {
     tandem_types::{BlockKey, Slot},
 };
 
-/// The writer of the node's commitment levels under either consensus. It ignores blocks whose bank it does not hold.
+/// The publisher of the processed, confirmed and finalized banks. It ignores a block whose bank was never added.
 #[doc(alias("AggregateCommitmentService", "OptimisticallyConfirmedBankTracker"))]
 pub struct Publisher {
     node_state: Arc<NodeState>,
@@ -26,7 +26,7 @@ pub struct Publisher {
     banks: HashMap<BlockKey, Arc<Bank>>,
     /// The rooted banks from the finalized one up to our root.
     chain: BTreeMap<Slot, Arc<Bank>>,
-    /// Events for subscribers, which are held back until urgent work is done.
+    /// Commitment changes for RPC subscribers, queued until `flush_events` so that they delay no urgent work.
     outbox: Vec<ChainEvent>,
     /// A handle that retains the account writes of blocks that are rooted here but not finalized yet. Without the full
     /// JSON-RPC API it is `None`, and no bank is pinned.

@@ -1,11 +1,11 @@
-//! Publishes the contacts of the gossip table for the other stages. A change copies one shard of the published map.
+//! Shares gossip's contact infos with the other stages. The map is sharded, so that an update copies only one shard.
 
 use {
     std::sync::Arc, tandem_epoch::PubkeyMap, tandem_gossip::Gossip, tandem_node_state::NodeState, tandem_types::Pubkey,
     tandem_wire::contact_info::ContactInfo,
 };
 
-/// Publishes what gossip now has of these nodes, and this node's own contact info.
+/// Copies the contact infos of `nodes` and our own from gossip into the node state, where other stages read them.
 pub(super) fn publish(node_state: &NodeState, gossip: &Gossip, nodes: Vec<Pubkey>) {
     let (mut peers, mut has_changed) = (PubkeyMap::clone(&node_state.peers.load()), false);
     for node in nodes {
@@ -26,7 +26,7 @@ pub(super) fn publish(node_state: &NodeState, gossip: &Gossip, nodes: Vec<Pubkey
     }
 }
 
-/// Publishes the nodes that have fallen silent, or are heard again with the same contact info. Gossip reports neither.
+/// Removes silent peers from the shared peer map, and restores returning ones. Gossip emits no event for either.
 pub(super) fn publish_activity(node_state: &NodeState, gossip: &Gossip) {
     let known = node_state.peers.load_full();
     let silent = known.iter().map(|(node, _)| node).filter(|node| gossip.peer(node).is_none());
@@ -34,7 +34,7 @@ pub(super) fn publish_activity(node_state: &NodeState, gossip: &Gossip) {
     publish(node_state, gossip, silent.chain(heard).copied().collect());
 }
 
-/// Compares two contact infos without the time of their last renewal.
+/// Returns whether two contact infos are equal apart from their wallclock.
 fn is_same(one: &ContactInfo, two: &ContactInfo) -> bool {
     one.pubkey == two.pubkey
         && one.outset == two.outset

@@ -2,13 +2,13 @@
 
 use {tandem_bank::Bank, tandem_gossip::Publication, tandem_node_state::NodeState};
 
-/// Returns true if `root` is in a later epoch than the last block of Tower BFT, or than an Alpenglow genesis.
+/// Returns whether the Alpenglow migration is over, which it is once `root` is past the Alpenglow genesis's epoch.
 pub(super) fn is_over(root: &Bank) -> bool {
     root.alpenglow_certificate().is_some_and(|last| root.epoch_schedule().get_epoch(last.slot) < root.epoch())
 }
 
-/// Returns true for a proof about an Alpenglow block, of which agave publishes none (window_service.rs, v4.4.0), and
-/// for EpochSlots once agave drops them.
+/// Returns whether Alpenglow makes this gossip value obsolete: a duplicate-block proof at once, and EpochSlots once the
+/// migration's epoch is over. agave stops publishing them too (window_service.rs, v4.4.0).
 pub(super) fn is_retired(node_state: &NodeState, publication: &Publication) -> bool {
     match publication {
         Publication::DuplicateShred { .. } => node_state.chain.load().processed.is_alpenglow(),

@@ -1,4 +1,4 @@
-//! Reports a node that reaches too little of the stake to finalize blocks.
+//! Raises a health problem when this node seems partitioned: its root stalls and too much stake is silent in gossip.
 
 use {
     std::time::Duration,
@@ -7,12 +7,12 @@ use {
     tandem_types::{MonoTime, Slot},
 };
 
-/// Remembers the root, and since when it has not advanced.
+/// A network partition detector. It holds the current root and the time at which that root was first seen.
 #[derive(Default)]
 pub struct PartitionWatch(Option<(Slot, MonoTime)>);
 
 impl PartitionWatch {
-    /// Raises or clears `StakeUnreachable`. An advancing root proves enough stake reachable, whatever gossip shows.
+    /// Raises `StakeUnreachable` while the root is stalled and too much stake is silent in gossip, or else clears it.
     pub fn update(&mut self, now: MonoTime, root: Slot, unreachable_percent: f64, problems: &Problems) {
         let since = self.0.filter(|(known, _)| *known == root).map_or(now, |(_, since)| since);
         self.0 = Some((root, since));

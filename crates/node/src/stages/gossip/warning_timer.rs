@@ -24,7 +24,7 @@ impl WarningTimer {
     }
 }
 
-/// The delay before the first warning. A starting node finds peers within a few seconds.
+/// How long a condition such as having no peers lasts before the first warning. Startup finds peers well within it.
 const WARN_AFTER: Duration = Duration::from_secs(20);
 const WARN_AGAIN_AFTER: Duration = Duration::from_secs(60);
 

@@ -123,7 +123,7 @@ impl BlockBuilder {
         self.expire();
     }
 
-    /// Makes `bank` the only one that a block may be built on.
+    /// Makes `bank` the parent of our next block, and forgets all other candidate parents.
     pub fn build_on(&mut self, bank: Arc<Bank>) {
         self.tip = Some(bank.slot());
         self.banks = BTreeMap::from([(bank.slot(), bank)]);
@@ -154,8 +154,8 @@ impl BlockBuilder {
         }
     }
 
-    /// Advances the block in production: takes results back, adds due ticks, hands out batches and cuts shreds. Under
-    /// Alpenglow `deadline` is the block's end.
+    /// Advances the block in production: collects the workers' results, adds due PoH ticks, dispatches more
+    /// transactions and makes shreds. Under Alpenglow, `deadline` is when the block must end.
     pub fn produce(&mut self, now: MonoTime, deadline: Option<MonoTime>) -> Result<Progress, Failure> {
         while let Some(done) = self.workers.take() {
             self.take_back(now, done);
@@ -282,8 +282,8 @@ impl BlockBuilder {
         self.out.replay.send(ReplayInput::OwnAbandoned { slot })
     }
 
-    /// Returns whether this version has all rules for a block of `slot` on `parent`, and tells the role stage if not.
-    /// Replay has not met new rules yet if nobody else has made a block under them.
+    /// Returns whether this version supports all features active in `slot`, and tells the role stage if not. The
+    /// producer must check this itself, because replay cannot notice if ours is the first block with a new feature.
     fn has_rules_for(&self, parent: &Bank, slot: Slot) -> Result<bool, Failure> {
         let Some(unsupported) = parent.unsupported_at(slot) else { return Ok(true) };
         let reason =
@@ -314,7 +314,7 @@ impl BlockBuilder {
         self.send_or_lose(now, made)
     }
 
-    /// Sends shreds. If a signature was refused, nobody can get the whole block, so it is given up here too.
+    /// Broadcasts our block's new shreds. If signing them failed, abandons the block, as no peer could complete it.
     fn send_or_lose(&mut self, now: MonoTime, made: Result<Vec<ShredBatch>, impl Display>) -> Result<(), Failure> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let (slot, at) = (open.signer.slot(), open.signer.at());
@@ -332,7 +332,7 @@ impl BlockBuilder {
         }
     }
 
-    /// Counts a leader slot that gets no block, and keeps the cause for the log line of its window.
+    /// Counts a missed leader slot in the metrics, and saves `why` for the logged summary of its leader window.
     pub(super) fn count_lost(&self, slot: Slot, why: &'static str) {
         self.shared.node_state.metrics.leader_slots_lost.add(why);
         self.shared.node_state.metrics.leader_slots.missed(slot, why);
@@ -365,8 +365,8 @@ impl BlockBuilder {
         self.out.replay.send(ReplayInput::OwnFrozen { bank, records })
     }
 
-    /// Returns the Merkle root that a child's first FEC set is chained to. Under Tower BFT that is the parent's block
-    /// id. A node that has the parent from a snapshot has no shreds of it, and takes the id too.
+    /// Returns the Merkle root to which the first FEC set of a child of `parent` chains. The parent's block id is used
+    /// under Tower BFT, where the two are equal, and for a parent from a snapshot, whose shreds we lack.
     fn last_root(&self, parent: &Bank) -> Option<Hash> {
         let own = self.last.filter(|(own, _)| *own == block_of(parent)).map(|(_, root)| root);
         let stored = || self.shared.node_state.blockstore.block_id(parent.slot()).filter(|_| parent.is_alpenglow());
@@ -386,7 +386,7 @@ fn slot_time(bank: &Bank) -> Duration {
 
 /// The user agent that our block footers carry.
 const AGENT: &str = concat!("tandem/", env!("CARGO_PKG_VERSION"));
-/// The stage makes this many PoH hashes, about 0.2 ms of work, before it reads its links again.
+/// The most PoH hashes (about 0.2 ms of work) that the producer computes before it polls its input channels again.
 const HASHES_A_SLICE: u64 = 2_000;
 /// The interval at which the block's compute budget is rechecked while pacing holds transactions back.
 const PACING_STEP: Duration = Duration::from_millis(2);

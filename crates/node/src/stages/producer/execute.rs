@@ -1,4 +1,4 @@
-//! A worker's job: it prepares a batch for the block's bank, executes it and commits it.
+//! The job of a block production worker: it rechecks a transaction batch, executes it and commits it to the bank.
 
 use {
     super::pool::{Completion, Work, WorkBatch},
@@ -19,7 +19,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Returns the execution pool's settings. Each worker may have a second batch queued while the stage makes shreds.
+/// Returns the worker pool's settings. It fits two batches per worker, so none idles while the producer makes shreds.
 pub fn pool_config(threads: usize) -> PoolConfig {
     PoolConfig { name: "execute", threads, room: 2 * threads }
 }
@@ -56,7 +56,7 @@ impl Target {
         commits.unrecorded
     }
 
-    /// Notes that a committed batch is in the block.
+    /// Notes that a transaction batch that was committed to the bank is now recorded as an entry of the block.
     pub fn recorded(&self) {
         self.commits().unrecorded -= 1;
     }
@@ -168,7 +168,8 @@ fn weigh(bank: &Bank, units: &mut [Work], outcomes: &mut [Outcome]) -> usize {
     outcomes.iter().take_while(|outcome| **outcome == Outcome::Retry).count()
 }
 
-/// The account bytes that a transaction may copy over budget without being rescheduled. It costs about one token swap.
+/// The bytes of account data that a transaction may copy beyond the scheduler's estimate without being rescheduled.
+/// Copying this much takes about as long as one token swap.
 const LIGHT_BYTES_MAX: u64 = 256 << 10;
 
 /// Refuses a transaction whose lookup tables name other accounts on this fork than they did on its arrival. The

@@ -37,7 +37,7 @@ pub struct TransactionPool {
     replayed: Slot,
     next_id: u64,
     expired_bundles: u64,
-    /// A block's limit on copied account data, as a multiple of the limit for transactions that share one account.
+    /// The factor from the per-account limit on bytes copied during execution to the limit for the whole block.
     heavy_chains: u64,
     node_state: Arc<NodeState>,
 }
@@ -109,8 +109,8 @@ impl TransactionPool {
         }
     }
 
-    /// Opens the budget of a block. `shreds_used` counts the slot's data shreds up to an UpdateParent marker: they
-    /// still count towards the slot's shred limit, so the room for entries shrinks in proportion.
+    /// Gives the scheduler a new block's limits. `shreds_used` counts the data shreds sent before an UpdateParent
+    /// marker. They still count towards the slot's shred limit, so the room for entries shrinks in proportion.
     pub fn begin_block(&mut self, bank: &Bank, shreds_used: u32) {
         let params = bank.slot_params();
         let shreds_left = u64::from(params.data_shreds_max.saturating_sub(shreds_used));
@@ -193,7 +193,7 @@ impl TransactionPool {
         accounts.prefetch(front.filter(is_new).flat_map(|unit| unit.writes.iter().chain(&unit.reads)));
     }
 
-    /// Drops all that waits in `queue`.
+    /// Drops all transactions or bundles that wait in `queue`.
     pub fn clear(&mut self, queue: Queue) {
         self.schedule(|scheduler, dropped| scheduler.clear(queue, dropped));
     }
@@ -246,7 +246,7 @@ impl TransactionPool {
         self.schedule(|scheduler, dropped| scheduler.insert(unit, dropped));
     }
 
-    /// Calls the scheduler, and forgets and counts what it has dropped.
+    /// Runs `call` on the scheduler, then removes the transactions that it dropped from the pool and updates metrics.
     fn schedule<T>(&mut self, call: impl FnOnce(&mut Scheduler, &mut Vec<DroppedUnit>) -> T) -> T {
         let mut dropped = Vec::new();
         let result = call(&mut self.scheduler, &mut dropped);
@@ -289,12 +289,13 @@ impl TransactionPool {
     }
 }
 
-/// The assumed speed of copying account data. A core is about twice as fast, so transactions that use up one account's
-/// copy limit take half a slot to replay.
+/// The assumed speed of copying account data, which sets how many bytes the transactions on one account may copy per
+/// block. A real core is about twice as fast, so replaying them in sequence takes at most half a slot.
 const COPIED_BYTES_PER_NS: u64 = 1;
-/// The best-paying transactions or bundles whose accounts are prefetched. Cheap ones must not flush the read cache.
+/// How many top-priority items of each queue get their accounts prefetched, so that spam cannot flush the read cache.
 const PREFETCHED_UNITS_MAX: usize = 256;
-/// The most new blocks searched for pooled transactions that have landed. Others are found when scheduled, or expire.
+/// The most replayed blocks scanned at once to remove landed transactions from the pool. A landed transaction that the
+/// scan misses is dropped later, when it is scheduled or expires.
 const REPLAYED_BLOCKS_MAX: usize = 16;
 const BUSIEST_ACCOUNTS: usize = 5;
 const HEAVY_CHAINS_MAX: u64 = 4;

@@ -63,7 +63,7 @@ impl LeaderIo for BlockBuilder {
         }
     }
 
-    /// Returns the frozen blocks from `first` to the end of its leader window, except a snapshot root without an id.
+    /// Returns the frozen blocks from `first` to the end of its leader window. Banks without a block id are skipped.
     fn frozen(&self, first: Slot) -> Vec<Block> {
         let window = first..=first | (NUM_CONSECUTIVE_LEADER_SLOTS - 1);
         self.banks.range(window).filter_map(|(slot, bank)| Some(Block { slot: *slot, id: bank.block_id()? })).collect()

@@ -1,6 +1,6 @@
-//! Keeps the old owner forwarding after a handover, until the other validators send to the new owner.
+//! Delays a machine's exit after it hands over the identity, to relay traffic until peers use the new address.
 //!
-//! An immediate exit would lose what they still send here. It would also make agave dial the closed port, and agave
+//! An immediate exit would lose what peers still send here. It would also make agave dial the closed port, and agave
 //! ignores the new address during the 2 s that this attempt takes. The identity is already given up and the keys are
 //! locked, so the handover does not depend on any of this.
 
@@ -58,6 +58,6 @@ pub fn drain(shared: &Shared, exit: &ExitLatch, reason: &Failure) {
     tracing::info!(ms = clock.now().since(drain.started_at).as_millis(), "stopped forwarding to the new owner");
 }
 
-/// The silence that ends relaying after a handover. It exceeds a slot, and so the pause between two blocks.
+/// Relaying after a handover ends after this long without packets. It exceeds a slot, to outlast gaps between blocks.
 const QUIET_FOR: Duration = Duration::from_millis(600);
 const CHECK_EVERY: Duration = Duration::from_millis(50);

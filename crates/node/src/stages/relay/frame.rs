@@ -9,13 +9,13 @@ use {
     tokio::io::{AsyncRead, AsyncReadExt},
 };
 
-/// The first frame in each direction. It distinguishes the failover partner from other holders of a TLS certificate.
+/// The relay's handshake message. It names the sender's cluster and vote account, as TLS alone does not check them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hello {
     pub genesis_hash: Hash,
     pub vote_account: Pubkey,
     pub instance: InstanceId,
-    /// Whether the sender reads frames with transactions and earnings. Version 0.2.0 disconnects at a long frame.
+    /// Whether the sender accepts transaction and earnings frames. Tandem 0.2.0 disconnects at frames that long.
     pub reads_long_frames: bool,
 }
 

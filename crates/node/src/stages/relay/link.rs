@@ -1,4 +1,4 @@
-//! Runs the relay over one authenticated connection.
+//! Relays votes, shreds and transactions between the machines of a failover pair, over one TLS connection.
 //!
 //! Each machine connects to the other and subscribes, so a pair has two connections and data flows one way on each.
 //! Both ends send heartbeats, and every read and write has a deadline. The subscriber tells the role stage when the
@@ -37,7 +37,7 @@ use {
     },
 };
 
-/// Connects the relay's queues and the stages' inputs to connections with the other machine.
+/// The handler of connections with the failover partner. It sends queued frames, and passes received ones to stages.
 pub struct RelayLink {
     hello: Hello,
     relay: Relay,
@@ -59,8 +59,8 @@ impl RelayLink {
         Self { hello, relay: shared.relay.clone(), node_state: shared.node_state.clone(), out }
     }
 
-    /// Exchanges the first frames, and returns that of the other process. Fails unless the other end is another
-    /// process of this validator on this cluster.
+    /// Exchanges `Hello` frames, and returns the peer's. Fails unless the peer is a different process with the same
+    /// vote account and genesis hash as ours.
     pub async fn handshake(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<Hello> {
         write_frame(stream, &Frame::Hello(self.hello)).await?;
         let refusal = match read_frame(stream).await? {
@@ -73,7 +73,7 @@ impl RelayLink {
         Err(io::Error::other(format!("the other end {refusal}")))
     }
 
-    /// Sends what the stages relay to a subscriber until the connection fails. Returns the reason.
+    /// Sends the queued relay frames to a failover partner until the connection fails, and returns that error.
     pub async fn serve(&self, subscriber: Hello, stream: impl AsyncRead + AsyncWrite) -> io::Error {
         let Some(mut subscription) = Subscription::new(&self.relay, subscriber) else {
             return io::Error::other(format!("{SUBSCRIBERS_MAX} machines have subscribed already"));
@@ -86,7 +86,7 @@ impl RelayLink {
         error
     }
 
-    /// Hands what the other machine relays to the stages until the connection fails. Returns the reason.
+    /// Passes the failover partner's relayed traffic to our stages until the connection fails, and returns that error.
     pub async fn subscribe(&self, peer: InstanceId, stream: impl AsyncRead + AsyncWrite) -> io::Error {
         self.node_state.counters.add(Counter::RelayConnections, 1);
         let (input, mut output) = split(stream);
@@ -103,7 +103,7 @@ impl RelayLink {
         self.out.role.offer(RoleInput::Failover(FailoverInput::Link { peer, is_up }));
     }
 
-    /// Reads one frame, and reports the silence before it if that is long.
+    /// Reads one frame. If that takes over `SILENT_AFTER`, tells the role stage that the failover partner is silent.
     async fn next_frame(&self, peer: InstanceId, input: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Frame>> {
         let mut reading = pin!(read_frame(input));
         if let Ok(frame) = timeout(SILENT_AFTER, &mut reading).await {
@@ -241,10 +241,11 @@ async fn write(output: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 /// The most relay subscribers: the failover partner, and its restarted process while the old connection times out.
 pub(super) const SUBSCRIBERS_MAX: usize = 2;
 const BATCH_BYTES: usize = 64 << 10;
-/// The most unsent transaction bytes in a write batch or the socket, so that votes and shreds wait behind little.
+/// The most transaction bytes buffered for a relay connection. It is small, as votes and shreds queue behind them.
 pub const UNSENT_BYTES_MAX: u32 = 16 << 10;
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
-/// The link counts as lost after this silence, which outlasts a TCP retransmission and 0.2.0's heartbeat of 500 ms.
+/// The time without a relay frame after which the failover partner is reported as silent. To avoid false alarms, it
+/// exceeds both a TCP retransmission and Tandem 0.2.0's heartbeat interval of 500 ms.
 const SILENT_AFTER: Duration = Duration::from_millis(600);
-/// The time allowed for reading one frame and for writing one batch.
+/// The timeout for reading one frame from a relay connection, and for writing one batch of frames to it.
 const DEADLINE: Duration = Duration::from_secs(3);

@@ -1,8 +1,8 @@
-//! Decides when all votes and shreds are relayed.
+//! Decides when this machine relays all the votes and shreds that it receives to its failover partner.
 //!
-//! Certificates, the pair's own blocks and the votes that those blocks reward are always relayed. Relaying the rest
-//! costs as much bandwidth as the cluster's blocks and votes, so it is done only when a late block or vote could cost
-//! a leader slot: shortly before a leader window, and right after the owner has stepped down.
+//! Certificates, our own blocks and the votes that those blocks reward are always relayed. Relaying the rest costs as
+//! much bandwidth as the cluster's blocks and votes, so it is done only when a late block or vote could cost a leader
+//! slot: shortly before our leader window, and right after this machine has given up the identity.
 
 use {
     std::time::Duration,
@@ -52,7 +52,8 @@ pub fn relays_everything(ownership: &Ownership, now: MonoTime, tip: Slot, leads:
     }
 }
 
-/// The time that peers need to use our new address: agave's Turbine caches one for 5 s, and gossip adds a delay.
+/// How long peers may use the old address after a failover: agave's Turbine caches it for 5 s, and gossip adds delay.
 pub(super) const PEERS_MOVE_WITHIN: Duration = Duration::from_secs(6);
-/// How early before our leader window all traffic is relayed. After an earlier handover, repair has time to fill gaps.
+/// All votes and shreds are relayed to the standby from this many slots before our leader window. If it takes over
+/// earlier than that, it has enough time to repair the blocks that it missed.
 const SLOTS_BEFORE_WINDOW: Slot = 12;

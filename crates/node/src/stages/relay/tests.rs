@@ -45,7 +45,7 @@ impl Machine {
         settle().await;
     }
 
-    /// Returns the first byte of each message and the number of shreds that have arrived since the last call.
+    /// Drains what the relay delivered, and returns the first byte of each vote or certificate, and the shred count.
     async fn received(&self) -> (Vec<u8>, usize) {
         settle().await;
         let messages = std::iter::from_fn(|| self.readers.relayed.pop()).map(|message| message.bytes[0]);

@@ -1,8 +1,8 @@
-//! Fetches blocks that are safe to notarize (SafeToNotar) and have no certificate yet.
+//! Fetches blocks that are safe to notarize (SafeToNotar) and have no certificate yet, to tell Votor their parents.
 //!
-//! Inside a leader window, Votor casts NotarizeFallback only for a block whose parent it knows. If the leader sent us
-//! another version, replay never reports that parent, and without our vote the slot may get no certificate at all. A
-//! candidate therefore stays in memory, and replaces the blockstore's version only once it is certified.
+//! Inside a leader window, Votor casts NotarizeFallback only for a block whose parent it knows. If the leader sent us a
+//! different block for the slot, replay never reports that parent, and without our vote the slot may get no
+//! certificate. A fetched block stays in memory, and replaces the one in the blockstore only once it is certified.
 
 use {
     super::versions::{LocalState, TURBINE_AND_REPAIR, Versions, standing},
@@ -38,7 +38,7 @@ impl Candidates {
         Self { fetcher: BlockFetcher::new(seed), wanted: BTreeMap::new(), fetched: BTreeMap::new() }
     }
 
-    /// Notes a SafeToNotar block whose parent Votor lacks. The first slot of a leader window needs none.
+    /// Queues a SafeToNotar block to learn its parent, unless it starts a leader window, where Votor needs no parent.
     pub(super) fn add(&mut self, now: MonoTime, block: Block) {
         if !block.slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) {
             self.wanted.entry(block).or_insert(State::Missing { since: now });
@@ -79,7 +79,7 @@ impl Candidates {
         }
     }
 
-    /// Handles an answer to a request of `fetcher`.
+    /// Handles a repair response for a SafeToNotar block that is being fetched by its id.
     pub(super) fn take_answer(&mut self, packet: Packet, is_signed: impl Fn(&Shred) -> bool, out: &mut Vec<Effect>) {
         let mut effects = Vec::new();
         self.fetcher.take_answer(packet, is_signed, &mut effects);

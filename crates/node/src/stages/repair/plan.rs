@@ -131,7 +131,7 @@ pub(super) fn gaps(
     plan
 }
 
-/// Returns the highest slot with shreds up to the cluster's tip. One leader's shreds beyond the tip prove nothing.
+/// Returns the highest slot with shreds, up to the cluster's `tip`. Later ones are ignored, as a leader can fake them.
 pub(super) fn newest_upto(known: &BTreeMap<Slot, SlotState>, tip: Slot) -> Option<Slot> {
     known.range(..=tip).next_back().map(|(slot, _)| *slot)
 }
@@ -142,8 +142,8 @@ fn probe_slots(from: Slot) -> impl Iterator<Item = Slot> {
     (1..=PROBE_NEAR).chain(far).map(move |ahead| from.saturating_add(ahead))
 }
 
-/// Returns further slots to probe in rotation, so that a short chain behind a run of skipped slots is found too. One
-/// page of slots rotates near `from`, and another up to `PROBE_FAR`.
+/// Returns two ranges of slots to probe by repair, to find blocks that lie between the probes of `probe_slots`. Both
+/// ranges move as time passes: one cycles near `from`, and the other up to `PROBE_FAR` slots ahead.
 fn sweep(from: Slot, quiet_for: Duration) -> impl Iterator<Item = Slot> {
     let turn = (quiet_for.saturating_sub(QUIET_AFTER).as_millis() / SWEEP_PAGE_TIME.as_millis()) as u64;
     let pages = turn.checked_sub(1).map(|turn| [turn % SWEEP_NEAR_PAGES, turn % (PROBE_FAR / SWEEP_PAGE)]);
@@ -158,20 +158,21 @@ fn nothing_of(slot: Slot) -> SlotGap {
 const ORPHAN_AFTER: Duration = Duration::from_millis(200);
 /// The number of slots by which the cluster's votes may be ahead of our shreds before repair starts at once.
 const BEHIND_MIN: u64 = 4;
-/// The time to wait for Turbine to deliver a block that others have voted for. An unstaked node gets no shreds while
-/// its parents in the tree are offline.
+/// How long repair waits for Turbine to deliver a block that others have voted for. The wait is short because an
+/// unstaked node gets no shreds at all while its Turbine parents are offline.
 const TURBINE_TIME: Duration = Duration::from_millis(200);
-/// The most slots requested past the connected chain. It exceeds two skipped windows, and fits in 100 ms of requests.
+/// How many slots repair requests beyond the last block that is connected to the root. This reaches past two skipped
+/// leader windows, and the requests take at most 100 ms to send.
 const AHEAD_MAX: u64 = 96;
 /// The most missing shreds requested at once, lowest first. Peers serve about ten thousand a second and refuse more.
 pub(super) const HOLES_MAX: usize = 2_048;
 const GAPS_MAX: usize = 1_024;
 /// The time without a new slot after which repair probes for later slots.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
-/// The time without a new slot after which eager repair probes for later slots. It just exceeds a 200 ms slot.
+/// The shorter `QUIET_AFTER` for a node that Turbine may not reach: repair probes once a 200 ms slot is overdue.
 const EAGER_QUIET_AFTER: Duration = Duration::from_millis(250);
 const PROBE_NEAR: u64 = 8;
-/// The furthest probe, in slots (about 15 minutes). A node further behind relies on gossip or on a new snapshot.
+/// How many slots ahead repair probes for blocks (about 15 minutes). A node further behind needs gossip or a snapshot.
 const PROBE_FAR: u64 = 4_096;
 const SWEEP_PAGE: u64 = 16;
 const SWEEP_PAGE_TIME: Duration = Duration::from_millis(500);
@@ -276,7 +277,7 @@ mod tests {
         assert_eq!(plan(11, 5_000), "", "the tip is here");
     }
 
-    /// Covers an empty blockstore in a halted cluster, and a node that receives no shreds.
+    /// Checks that repair probes for later slots after one second without shreds, even if the blockstore is empty.
     #[test]
     fn where_all_is_quiet_it_is_asked_what_comes_next() {
         let plan = |known: &[Slot], tip, seconds| {
@@ -291,7 +292,7 @@ mod tests {
         assert_eq!(plan(&[1, 2], 2, 0), "");
     }
 
-    /// The cluster halted with blocks in slots 20 to 23, after skipping 12 to 19. Probes from slot 11 miss them.
+    /// Checks that repair eventually probes every slot, so that it finds a halted cluster's blocks after skipped slots.
     #[test]
     fn every_slot_behind_a_run_of_skipped_ones_is_asked_for_in_time() {
         let known = BTreeMap::from([(11, SlotState::complete(0, Duration::MAX))]);

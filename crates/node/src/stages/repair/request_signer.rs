@@ -24,13 +24,13 @@ pub(super) struct Job {
 }
 
 impl RequestSigner {
-    /// Starts a worker for every two cores, and at most four.
+    /// Starts the threads that sign and send repair requests: one for every two cores, and at most four.
     pub fn start(port: UdpPort, bell: &Doorbell) -> io::Result<Self> {
         let pool_config = PoolConfig { name: "repair-sign", threads: (cores() / 2).clamp(1, 4), room: JOBS_MAX };
         Ok(Self { port, workers: Workers::start(pool_config, bell, Job::run)? })
     }
 
-    /// Has the requests signed and sent. Returns how many requests have left since the last call.
+    /// Signs and sends repair requests, on workers if there are many. Returns how many were sent since the last call.
     pub fn send(&mut self, requests: &[Request], signer: &NodeSigner) -> u64 {
         let mut sent = std::iter::from_fn(|| self.workers.take()).sum();
         for some in requests.chunks(REQUESTS_A_JOB) {

@@ -111,7 +111,7 @@ fn a_late_node_gets_the_blocks_it_missed_from_another() {
     assert!(!lacks.world.shared.node_state.blockstore.has_shreds(3), "what never was cannot be had");
 }
 
-/// A halted cluster sends no shreds, but still serves its blocks by repair.
+/// Checks that a node that receives no Turbine shreds, as in a halted cluster, still finds the blocks by repair.
 #[test]
 fn a_node_that_hears_nothing_asks_what_there_is() {
     let (mut has, mut lacks) = (Node::new(leader()), Node::new(Keypair::new_from_array([51; 32])));
@@ -230,7 +230,8 @@ fn a_block_that_was_agreed_on_says_which_parent_counts() {
     assert_eq!(versions.poll(now, 0, 0, blockstore), [], "it is about to take its place");
 }
 
-/// The cluster may use rules that this version lacks, and the node must not stall while it holds the identity.
+/// Checks that a finalized block that stays dead after two fetches is reported as a divergence. This version may lack a
+/// rule of the cluster, and the node must then release the identity instead of stalling with it.
 #[test]
 fn a_block_that_the_cluster_agreed_on_and_that_stays_dead_here_is_told_once_it_was_tried_enough() {
     let mut node = Node::new(leader());

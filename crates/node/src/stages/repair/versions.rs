@@ -1,4 +1,4 @@
-//! Tracks which version of each slot the cluster certified, and has it fetched by id if the blockstore has another.
+//! Tracks which block of each slot the cluster certified, and has it fetched by id if the blockstore has another.
 //!
 //! A leader that makes duplicate blocks sends different versions to different nodes. A node that keeps the wrong one
 //! cannot replay the descendants of the right one, and stalls.
@@ -26,11 +26,11 @@ struct CertifiedBlock {
     fetched: u32,
 }
 
-/// The strength of the evidence for a block. Two blocks of a slot can be certified, but only one can be finalized.
+/// How firmly the cluster has agreed on a block. Two blocks of a slot can be certified, but only one can be finalized.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Evidence {
     Certified,
-    /// A descendant is certified. A node that catches up sees no certificates for the older blocks themselves.
+    /// A descendant of the block is certified. A node that is catching up has no other proof for older blocks.
     BuiltOn,
     /// The block or a descendant has a finalization certificate.
     Final,
@@ -47,7 +47,7 @@ pub(super) enum LocalState {
 }
 
 impl Versions {
-    /// Records evidence for a block. It replaces another version of the slot only if its evidence is stronger.
+    /// Records that the cluster agreed on `block`. It replaces another block of its slot only if `why` ranks higher.
     pub fn agree(&mut self, now: MonoTime, block: Block, why: Evidence) {
         let new = || CertifiedBlock { id: block.id, why, since: now, parent: None, fetched: 0 };
         let known = self.0.entry(block.slot).or_insert_with(new);
@@ -62,7 +62,7 @@ impl Versions {
         }
     }
 
-    /// Returns true if this is the version of its slot that the blockstore has or will get.
+    /// Returns whether `block` is the one that the cluster agreed on for its slot, and so belongs in the blockstore.
     pub fn is_agreed(&self, block: Block) -> bool {
         self.0.get(&block.slot).is_some_and(|agreed| agreed.id == block.id)
     }
@@ -77,7 +77,7 @@ impl Versions {
         self.0.iter().rfind(|(_, agreed)| agreed.why == Evidence::Final).map_or(0, |(slot, _)| *slot)
     }
 
-    /// Returns the blocks to fetch by id. `replayed` is the newest replayed slot.
+    /// Returns the certified blocks that repair must fetch by block id. `replayed` is the newest replayed slot.
     pub fn poll(&mut self, now: MonoTime, root: Slot, replayed: Slot, blockstore: &BlockstoreReader) -> Vec<Block> {
         self.0 = self.0.split_off(&root.saturating_add(1));
         let is_open = |(_, agreed): &(&Slot, &CertifiedBlock)| agreed.parent.is_none();
@@ -141,8 +141,8 @@ impl Versions {
         blocks.find(|block| self.is_wrongly_dead(block.slot, root, blockstore))
     }
 
-    /// Returns whether a certified block is dead although its correct parent is replayed. It may have been executed on
-    /// another version of the parent, in this run or an earlier one.
+    /// Returns whether a certified block is marked dead although its correct parent is replayed. Such a block deserves
+    /// a retry, because it may have failed only for being executed on a duplicate of its parent.
     fn is_wrongly_dead(&self, slot: Slot, root: Slot, blockstore: &BlockstoreReader) -> bool {
         let Some(parent) = self.0.get(&slot).and_then(|agreed| agreed.parent) else { return false };
         let is_right = || self.0.get(&parent.slot).is_some_and(|agreed| agreed.parent.is_some());
@@ -183,13 +183,13 @@ pub(super) fn standing(blockstore: &BlockstoreReader, block: Block, replayed: Sl
     if tree.id() == block.id { LocalState::Here { parent: Block { slot, id } } } else { LocalState::Other }
 }
 
-/// The time for Turbine and repair to complete a block. After it, the stored shreds may be of another version.
+/// How long a certified block may stay incomplete before it is fetched by id, as our shreds may be of a duplicate.
 pub(super) const TURBINE_AND_REPAIR: Duration = Duration::from_secs(2);
-/// A finalized block of which no shred has come is fetched by its id once replay is this near to it.
+/// A finalized block of which we have no shred is fetched by its id once replay is within this many slots of it.
 const UNSEEN_AHEAD_MAX: u64 = 64;
-/// The fetches after which a dead block counts as invalid here. Its id fixes its bytes and parent, so more cannot help.
+/// How often a dead block is refetched before we report a divergence. More is futile, as its id determines its bytes.
 const FETCHES_ENOUGH: u32 = 2;
 /// The most fetches of one block. Replay has the same limit for dumping and repairing a slot under Tower BFT.
 const FETCHES_MAX: u32 = 10;
-/// The most blocks checked in one poll. Each check reads a shred and hashes the Merkle roots of all FEC sets.
+/// The most stored blocks whose id is verified per poll, as each needs a shred read and a hash over all FEC set roots.
 const CHECKS_MAX: usize = 64;

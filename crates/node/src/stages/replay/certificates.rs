@@ -51,8 +51,8 @@ impl ReplayStage {
 }
 
 impl ReplayStage {
-    /// Returns the id of the block in `slot` if the cluster has finalized it or a descendant. This finds something only
-    /// while replay is behind the blockstore, and then one certificate stands in for those of up to 64 footers.
+    /// Returns the block id of `slot` if a certificate in a later, unreplayed block's footer proves it finalized. This
+    /// works only while catching up, and lets one verified certificate replace the checks of up to 64 footers.
     pub(super) fn finalized_id(&mut self, parent: &Bank, slot: Slot) -> Option<BlockId> {
         self.finalized = self.finalized.split_off(&slot);
         let node_state = &self.shared.node_state;
@@ -74,8 +74,8 @@ impl ReplayStage {
         self.finalized.get(&slot).copied()
     }
 
-    /// Offers a frozen Alpenglow bank to the producer as a parent, and checks whether it rewards a vote of our account
-    /// that another process cast eight slots earlier.
+    /// Offers a frozen Alpenglow bank to the producer as a parent. Also reports a duplicate instance of this validator
+    /// if our vote account in that bank shows a vote that this process did not cast.
     pub(super) fn report_frozen(&self, bank: &Arc<Bank>) -> Result<(), Failure> {
         if !bank.is_alpenglow() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Finds the block that keeps a node from catching up under Tower BFT, and has it fetched again.
+//! Finds a wrong or dead block that keeps this node from catching up under Tower BFT, and has it fetched again.
 //!
 //! Gossip has only recent votes, so a node that is behind never hears that an old block was confirmed. It learns that
 //! from the confirmed blocks above it instead, because each block's shreds are chained to the id of its parent.
@@ -25,8 +25,8 @@ impl ReplayStage {
     }
 }
 
-/// Follows the chain down from the newest confirmed block. Returns the first slot whose block here is not the one that
-/// its child is chained to, or else the lowest dead one, with the id that the cluster's block has.
+/// Returns an ancestor slot of the newest confirmed block that must be refetched, and its correct block id: the highest
+/// whose stored block is not the one that its child's shreds chain to, or else the lowest dead one.
 fn wrong_block(blockstore: &BlockstoreReader, root: Slot, confirmed: &BTreeMap<Slot, Hash>) -> Option<(Slot, BlockId)> {
     let mut slot = confirmed.keys().rev().copied().find(|slot| blockstore.is_complete(*slot))?;
     let (mut confirmed_above, mut lowest_dead) = (0, None);
@@ -47,6 +47,6 @@ fn wrong_block(blockstore: &BlockstoreReader, root: Slot, confirmed: &BTreeMap<S
     }
 }
 
-/// The confirmed descendants needed to replace a block. Votes do not name block ids, so one leader could fake the
-/// ancestry of its confirmed slot; faking this many takes the leaders of eight windows in a row.
+/// How many confirmed descendants must chain to a block before it replaces ours. Tower votes name no block ids, so a
+/// leader can fake its own blocks' chaining. Faking this many takes the leaders of eight windows in a row.
 const CONFIRMED_ABOVE_MIN: usize = 32;

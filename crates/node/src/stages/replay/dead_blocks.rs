@@ -27,7 +27,7 @@ pub(super) struct DeadBlocks {
 }
 
 impl DeadBlocks {
-    /// Returns whether the block is dead for another reason than a format rule, which alone could be waived.
+    /// Returns whether the block is dead for a reason that replay can never ignore, which is any but a format rule.
     pub fn is_past_waiver(&self, slot: Slot) -> bool {
         self.reasons.get(&slot).is_some_and(|dead| !matches!(dead, DeadReason::Form(_)))
     }
@@ -75,15 +75,15 @@ impl ReplayStage {
         }
     }
 
-    /// Ends the node at a finalized block with a shred that cannot be parsed.
+    /// Stops replay and makes the node exit, because a finalized block has a shred that this version cannot parse.
     pub(super) fn stop_at_unreadable(&mut self, block: Block, reject: tandem_shred::Reject) {
         self.dead.reasons.insert(block.slot, StateFault::Shred(reject).into());
         self.disagree(block.slot, block.id);
     }
 
     /// Lets replay ignore the format violations of a block that is refetched under Tower BFT. `wanted` is the confirmed
-    /// bank hash, or else the block id that confirmed blocks descend from. A bank hash does not tell a well-formed
-    /// version from a malformed one, so the first fetch gets no waiver.
+    /// bank hash, or else the block id that confirmed blocks descend from. The first refetch is still checked strictly,
+    /// because the cluster may have a well-formed duplicate with the same bank hash.
     pub(super) fn waive_refetched(&mut self, slot: Slot, wanted: Hash) {
         if self.machine.times_dumped(slot) > 1 && matches!(self.dead.reasons.get(&slot), Some(DeadReason::Form(_))) {
             let is_bank_hash = self.confirmed.get(&slot) == Some(&wanted);

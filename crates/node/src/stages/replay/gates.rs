@@ -1,7 +1,7 @@
-//! Weighs the evidence that the cluster is getting feature gates whose rules this version lacks.
+//! Detects that the cluster is about to activate feature gates that this version does not implement.
 //!
 //! Anybody can create a pending feature account, so an unknown one counts only if most of the stake announces a newer
-//! feature set in gossip. That announcement is also the earliest sign of all, and usually comes weeks before a gate.
+//! feature set in gossip. That announcement is also the earliest warning, usually weeks before an activation.
 
 use {
     tandem_bank::{Bank, GateAccount},

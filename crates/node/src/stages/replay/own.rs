@@ -1,4 +1,4 @@
-//! Takes over our own blocks from the producer, which has already executed them.
+//! Adds our own leader blocks to the replay stage's forks without replaying them, as the producer has executed them.
 
 use {
     super::{ReplayStage, report_arrived},

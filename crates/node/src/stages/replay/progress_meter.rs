@@ -1,4 +1,4 @@
-//! Makes replay prefer the tip's fork once a second, and logs its progress while it catches up.
+//! Replay's once-a-second upkeep: gives priority to the fork of the processed bank, and logs catch-up progress.
 
 use {
     super::ReplayStage,

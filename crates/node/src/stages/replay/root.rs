@@ -1,6 +1,6 @@
-//! Advances the root: prunes other forks, notifies readers, has the root stage write the accounts, and then frees them.
+//! Advances replay's root: prunes other forks, notifies other stages, and has the root stage store the rooted accounts.
 //!
-//! One root is written at a time, and the next is the newest that was requested meanwhile.
+//! One root's accounts are stored at a time. Of the roots requested meanwhile, only the newest is stored next.
 
 use {
     super::{
@@ -19,7 +19,7 @@ use {
 
 #[derive(Default)]
 pub(super) struct Roots {
-    /// The newest requested root whose write has not begun.
+    /// The newest block that consensus has rooted, and whose accounts have not yet begun to be stored.
     wanted: Option<BlockKey>,
     writing: Option<PendingRoot>,
 }
@@ -29,13 +29,14 @@ struct PendingRoot {
     snapshot: Option<SnapshotKind>,
     /// Whether the root has been sent to the root stage.
     is_out: bool,
-    /// Whether writing the root failed on a full disk. It and all later blocks stay in memory until a retry succeeds.
+    /// Whether a full disk kept the root's accounts from being stored. Unstored blocks stay in memory until a retry.
     is_stuck: bool,
 }
 
 impl Roots {
-    /// Returns whether replay has to wait for the root that is being written, because all later blocks are in memory.
-    /// A full disk may take hours, so it stops replay only when that memory is twice the size of the read cache.
+    /// Returns whether replay must pause until a root's accounts are stored, because newer blocks pile up in memory. It
+    /// pauses when they take twice the read cache's size, or, unless the disk is full, exceed `UNWRITTEN_MAX` slots. A
+    /// full disk is exempt from the slot limit because it may take hours to fix.
     pub fn is_far_behind(&self, accounts: &Accounts) -> bool {
         self.writing.as_ref().zip(self.wanted).is_some_and(|(writing, wanted)| {
             let bytes_max = 2 * accounts.rooted().read_cache_stats().bytes_max.max(READ_CACHE_BYTES_MIN);
@@ -110,7 +111,7 @@ impl ReplayStage {
         self.order_root()
     }
 
-    /// Drops the banks that do not descend from `root` at once, even if effects for them are still queued.
+    /// Immediately drops the banks that do not descend from `root`, even if replay work for them is still queued.
     fn leave_other_forks(&mut self, root: &Bank) {
         self.forks.prune_other_forks(root, |slot| {
             self.frozen.remove(&slot);
@@ -120,7 +121,8 @@ impl ReplayStage {
         self.handle(Event::Root(root.slot()));
     }
 
-    /// Reports new roots to the history and blockstore before the accounts are written, as a restart then skips them.
+    /// Marks the new roots in the transaction history and the blockstore. This must precede storing their accounts,
+    /// because a restart does not replay, and so would never mark, a slot whose accounts are stored.
     fn report_rooted(&self, old_root: Slot, root: &Arc<Bank>) -> Result<(), Failure> {
         let mut banks: Vec<_> = ancestry(root).take_while(|bank| bank.slot() > old_root).collect();
         banks.reverse();
@@ -138,5 +140,5 @@ fn ancestry(bank: &Arc<Bank>) -> impl Iterator<Item = Arc<Bank>> + use<> {
     std::iter::successors(Some(bank.clone()), |bank| bank.parent())
 }
 
-/// The most slots by which the requested root may be ahead of the one being written before replay pauses.
+/// Replay pauses when the newest root is more than this many slots ahead of the root whose accounts are being stored.
 pub(super) const UNWRITTEN_MAX: Slot = 64;

@@ -18,14 +18,14 @@ use {
 pub(super) struct Rules {
     /// The reason why replay has stopped for good, if it has.
     pub(super) halt_reason: Option<String>,
-    /// The last block that began an epoch while unknown gates were pending, if its bank hash is in doubt.
+    /// The latest first block of an epoch that may have activated feature gates unknown to us, and those gates.
     boundary: Option<(Slot, UnknownActivations)>,
     reported: BTreeSet<Pubkey>,
     next_poll: MonoTime,
 }
 
 impl ReplayStage {
-    /// Returns whether this version has the rules to execute `slot`. If not, replay stops and the node exits.
+    /// Returns whether this version supports all features active in `slot`. If not, replay stops and the node exits.
     pub(super) fn follows(&mut self, parent: &Bank, slot: Slot) -> bool {
         match parent.unsupported_at(slot) {
             None => true,
@@ -40,7 +40,7 @@ impl ReplayStage {
         }
     }
 
-    /// Keeps what is needed to tell later which unknown gates the cluster has activated in this frozen bank's block.
+    /// Remembers which unknown feature gates this block may have activated, to explain a later bank hash mismatch.
     pub(super) fn note_boundary(&mut self, bank: &Bank) {
         if let Some(candidates) = bank.unknown_activations() {
             self.rules.boundary = Some((bank.slot(), candidates));
@@ -62,8 +62,8 @@ impl ReplayStage {
         self.rules.boundary.as_ref().filter(|(boundary, _)| *boundary == slot)?.1.explain(wanted)
     }
 
-    /// Stops replay for a certified block that stays dead. An earlier failure may be due to a wrong parent, so only one
-    /// since the last replacement of a block counts, unless this was the last fetch.
+    /// Stops replay because a certified block is still dead after being refetched. Unless `is_last`, it waits until the
+    /// refetched copy has itself failed, since the earlier failure may have been caused by a wrong parent.
     pub(super) fn take_disagreed(&mut self, DivergentBlock { block, is_last }: DivergentBlock) {
         if self.dead.is_past_waiver(block.slot) || is_last {
             self.disagree(block.slot, block.id);
@@ -104,14 +104,14 @@ impl ReplayStage {
         ));
     }
 
-    /// Stops replay and drops its queued effects, so that no wrong mark in the blockstore misleads an upgraded version.
+    /// Stops replay for good and drops its queued work, so that it marks no block dead that an upgrade could replay.
     pub(super) fn halt(&mut self, reason: String) {
         self.todo.clear();
         self.rules.halt_reason.get_or_insert(reason);
         self.rules.next_poll = MonoTime::ZERO;
     }
 
-    /// Asks the role stage to exit, once a second because its link may be full. Returns the time of the next request.
+    /// Asks the role stage to exit the node, and returns when to ask again, since a full channel drops the request.
     pub(super) fn request_exit(&mut self, now: MonoTime, reason: String) -> MonoTime {
         while self.inbox.pop().is_some() {}
         if now >= self.rules.next_poll {

@@ -1,5 +1,5 @@
-//! Warns on both machines of a pair before an epoch in which the vote account's Alpenglow votes would not count.
-//! Nothing else would show it, because the votes are sent as usual.
+//! Warns the operator before an epoch in which our vote account is excluded from Alpenglow voting. Without this warning
+//! the exclusion would go unnoticed, because the node still sends its votes as usual.
 
 use {
     super::ReplayStage,
@@ -60,8 +60,8 @@ fn report(root: &Bank, vote_account: &Pubkey) -> AdmissionReport {
     }
 }
 
-/// Returns why our vote account is excluded from Alpenglow voting, and a remedy. Past epoch stakes record no cause and
-/// cannot change, so this uses what the `next` computation of stakes would find.
+/// Returns why our vote account is excluded from Alpenglow voting, and a remedy. Stored epoch stakes do not record why
+/// an account is missing, so the cause comes from `next`, a preview of the next epoch stakes.
 fn explain(next: &EpochAdmission, vote_account: &Pubkey) -> (String, String) {
     let sol = |lamports: u64| lamports as f64 / 1e9;
     match next.exclusion {

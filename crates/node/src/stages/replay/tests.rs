@@ -237,7 +237,7 @@ fn our_own_block_comes_frozen_and_only_if_it_was_begun() {
     assert!(case.vote.is_empty(), "once");
 }
 
-/// Another machine with our identity may have produced a block for the same slot.
+/// Checks that after we abandon our block, replay accepts another for that slot, as from our failover partner.
 #[test]
 fn a_block_of_ours_that_was_given_up_leaves_room_for_the_one_the_cluster_has() {
     let mut case = Case::new();

@@ -1,9 +1,9 @@
-//! Reports where the time of each replayed block has gone.
+//! Reports how long each phase of a block's replay took.
 
 use {super::ReplayStage, tandem_bank::ReplayTimings, tandem_telemetry::Counter, tandem_types::Slot};
 
 impl ReplayStage {
-    /// Adds a block to the metrics, and logs it at the debug level.
+    /// Adds a block's replay timings to the metrics, and logs them at the debug level.
     pub(super) fn report_timings(&mut self, slot: Slot, transactions: usize, timings: &ReplayTimings) {
         let (node_state, misses) = (&self.shared.node_state, self.forks.accounts().rooted().read_cache_stats().misses);
         let cold_reads = misses - std::mem::replace(&mut self.cold_reads, misses);

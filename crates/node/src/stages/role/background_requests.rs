@@ -1,5 +1,5 @@
-//! The threads that call etcd for the role driver. Heartbeats, probes and presence records have threads of their own,
-//! so that a slow call of one kind does not delay the others.
+//! The threads that call etcd for failover. Writing heartbeats, polling who owns the identity, and publishing this
+//! machine's status have separate threads, so that a slow call of one kind does not delay the others.
 
 use {
     super::stage_io::StageIo,
@@ -37,7 +37,7 @@ pub(super) struct BackgroundRequests {
 const HEARTBEAT_THREADS: usize = 6;
 
 impl BackgroundRequests {
-    /// Starts the threads that call etcd. `vote_keys` also includes the etcd key of the account's vote history.
+    /// Starts the threads that call etcd. `vote_keys` extends the identity's etcd keys by that of the vote history.
     fn start(shared_store: &SharedStore, vote_keys: &Keys, role: &BlockingSender<RoleInput>) -> io::Result<Self> {
         let spawn = |name: &str,
                      kv: &EtcdKv,

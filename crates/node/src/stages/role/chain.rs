@@ -1,4 +1,4 @@
-//! Collects the facts about the chain that the role machine needs, such as whether this node has caught up.
+//! Reads from the banks what failover decisions depend on, such as whether this node has caught up and can vote.
 
 use {
     super::{CAUGHT_UP_SLOTS_MAX, supermajority::Supermajority},
@@ -25,7 +25,7 @@ pub struct ChainWatch {
     last_at: MonoTime,
 }
 
-/// The interval at which an unchanged status is repeated, because the role machine's deadlines may depend on it.
+/// How often an unchanged `ChainStatus` is resent to the role state machine, whose deadlines may depend on it.
 const REPEAT_EVERY: Duration = Duration::from_millis(500);
 
 impl ChainWatch {
@@ -152,8 +152,8 @@ pub fn candidate(shared: &Shared, keyring: &Keyring, with: Option<OfferedKey<'_>
     }
 }
 
-/// Returns the first epoch in which this node could not vote for `identity`. A new voter takes effect two epochs after
-/// its transaction, so no later epoch can have another one.
+/// Finds the first epoch for which this node, as `identity`, lacks the authorized voter's key. It looks only two epochs
+/// ahead, because a change of the authorized voter takes effect within two epochs.
 pub fn voter_keys(shared: &Shared, keyring: &Keyring, identity: &Pubkey) -> VoterKeys {
     let tip = shared.node_state.chain.load().processed.clone();
     let accounts = tip.vote_accounts();
@@ -171,7 +171,7 @@ pub fn voter_keys(shared: &Shared, keyring: &Keyring, identity: &Pubkey) -> Vote
     })
 }
 
-/// Returns true if this node can sign votes in the epoch of `slot`. Under Alpenglow that epoch counts `bls_key`.
+/// Returns whether this node has the key to vote in the epoch of `slot`. Under Alpenglow that key is `bls_key`.
 fn may_vote(
     tip: &Bank,
     slot: Slot,

@@ -1,4 +1,4 @@
-//! Times the phases of a takeover on this machine's clock.
+//! Measures how long each phase takes when this machine takes over the validator identity.
 
 use {
     std::{collections::BTreeMap, time::Instant},

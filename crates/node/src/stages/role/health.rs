@@ -1,4 +1,4 @@
-//! Reads from the banks what the health verdict needs, and adds the verdict to the node's status.
+//! Samples whether our votes and blocks land on chain, and adds the resulting health verdict to the node's status.
 
 use {
     super::{RoleStage, chain},
@@ -46,7 +46,7 @@ impl RoleStage {
         since.map_or_else(Votes::default, |since| self.driver.votes().summary(since))
     }
 
-    /// Samples the newest confirmed and finalized blocks. A block that only this node has seen proves nothing.
+    /// Samples whether our votes and blocks land. It reads only confirmed blocks, as peers may never see the others.
     pub(super) fn sample_chain(&mut self, now: MonoTime) {
         let node_state = &self.io.shared.node_state;
         let Some(account) = &node_state.vote_account else { return };
@@ -60,7 +60,7 @@ impl RoleStage {
 }
 
 impl HealthSampler {
-    /// Samples whether our vote landed in the confirmed `bank`. Returns `None` if it is not new or gives no evidence.
+    /// Samples whether our vote landed in `bank`. Returns `None` for the first or an old bank, or if it rewards nobody.
     fn sample_votes(&mut self, now: MonoTime, bank: &Bank, account: &Pubkey, is_admitted: bool) -> Option<BlockSample> {
         let slot = bank.slot();
         if self.confirmed.is_some_and(|(sampled, _)| slot <= sampled) {
@@ -78,7 +78,7 @@ impl HealthSampler {
         has_vote.map(|has_vote| BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow, can_count })
     }
 
-    /// Compares the leader schedule with the SlotHistory sysvar, which also covers the time before this node started.
+    /// Records which of our leader slots have a finalized block. It uses SlotHistory, to cover slots before startup.
     fn sample_leader_slots(&mut self, root: &Bank, account: &Pubkey) {
         let Some(identity) = root.identity_of(account).filter(|_| root.slot() > self.finalized) else { return };
         let from = std::mem::replace(&mut self.finalized, root.slot()) + 1;

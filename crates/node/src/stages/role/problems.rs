@@ -1,4 +1,4 @@
-//! Raises and clears the problems that concern failover, and tells the role driver how fit this machine is.
+//! Raises and clears failover health alerts, and tells the role driver whether this machine is healthy enough to vote.
 
 use {
     super::{
@@ -16,7 +16,7 @@ use {
     tandem_types::{MonoTime, UnixMillis},
 };
 
-/// How long a machine still reports lost votes after giving up the identity, so that an alert can name it.
+/// How long the alert that our votes do not land outlasts a failover, so that operators can see which machine failed.
 const REPORTED_FOR: Duration = Duration::from_secs(600);
 
 /// Returns whether this node owns the identity, and the chain shows that its votes or blocks do not land.

@@ -57,7 +57,7 @@ pub struct StageIo {
     pub stopwatch: Stopwatch,
     pub replies: BTreeMap<RequestId, Reply>,
     pub exits: Vec<oneshot::Sender<()>>,
-    /// Outputs that are held until the driver returns, so that the status published with them is current.
+    /// The role driver's replies and role changes, queued until it returns so that the status is updated before them.
     pub outputs: Vec<DriverOutput>,
     /// The latest evidence of another process that uses our identity, and when it was seen.
     pub twin: Option<(String, MonoTime)>,
@@ -81,8 +81,8 @@ pub enum DriverOutput {
 }
 
 impl StageIo {
-    /// Returns an error if another node gossips under the standby identity `name`, because one of the two would lose
-    /// its packets. The staked identity is exempt, since the vote store decides who owns it.
+    /// Returns an error if another node already gossips as `name`, because peers would send to only one of the two. The
+    /// staked identity is exempt, since the vote store decides which machine uses it.
     pub fn identity_conflict(&self, name: &Pubkey) -> Option<AdminError> {
         let node_state = &self.shared.node_state;
         let candidate = chain::candidate(&self.shared, &self.keyring, None);

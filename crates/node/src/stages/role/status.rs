@@ -176,7 +176,7 @@ impl RoleStage {
         }
     }
 
-    /// Stores the report of the last takeover, including an automatic one such as a primary's reclaim.
+    /// Saves the report of this machine's takeover of the identity for the status, even if no operator requested it.
     fn became_active(&mut self) {
         let identity = self.io.keyring.node().pubkey();
         let takeover = self.driver.machine().last_takeover();
@@ -195,10 +195,11 @@ impl RoleStage {
     }
 }
 
-/// The advice to the operator when a takeover is undone because a newer vote of our account has appeared.
+/// The advice to the operator when a takeover is undone because another process has just voted with our account.
 const COPY_AGAIN: &str = "agave can vote once more after its set-identity has returned: if you are switching from \
     agave, copy its vote history or tower file again and repeat this command";
-/// How long the status shows a duplicate instance. It spans that one's silence between takeovers, yet expires.
+/// How long the status reports another process that uses our identity after it was last seen. It is long because that
+/// process is silent between its attempts to claim the identity, and finite because it may have been stopped.
 const TWIN_SHOWN: Duration = Duration::from_secs(600);
-/// Replay this close to the cluster's tip counts as caught up, for roles and for health.
+/// The most slots by which replay may lag the cluster's tip and still count as caught up, for failover and health.
 pub const CAUGHT_UP_SLOTS_MAX: u64 = 8;

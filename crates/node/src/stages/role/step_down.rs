@@ -1,7 +1,7 @@
-//! Runs `set-identity` so that agave can take over as soon as the command returns.
+//! Runs `set-identity` so that an agave validator can take over the identity as soon as the command returns.
 //!
-//! Agave's vote history file has no leader slots, so agave could make a second block in a window that was begun here.
-//! This node therefore leads that window to its end, and answers when it has passed and the file is written.
+//! Agave's vote history file records no leader slots, so agave could make a duplicate block in a leader window that we
+//! began. This node therefore finishes its window, and replies once that is over and the file is written.
 
 use {
     super::{RoleStage, stage_io::Reply},
@@ -38,13 +38,13 @@ struct Answer {
     reply: Reply,
     coming: Receiver<FileWriteReport>,
     written: Option<FileWriteReport>,
-    /// The deadline for the chain to pass our leader window. A cluster that needs our votes would never pass it.
+    /// When to stop waiting for our leader window to pass, as a cluster that needs our votes stalls once we stop.
     until: MonoTime,
     since: MonoTime,
 }
 
 const LAST_IN_WINDOW: u64 = NUM_CONSECUTIVE_LEADER_SLOTS - 1;
-/// The most slot times that `set-identity` waits for our leader window, both before and after the identity changes.
+/// The timeout, in slots, of each wait of `set-identity` for our leader window: one before the switch, one after.
 const WAIT_SLOTS_MAX: u32 = 8;
 
 impl RoleStage {
@@ -101,7 +101,7 @@ impl RoleStage {
         }
     }
 
-    /// Returns whether this node makes a block now that is not the last one of its window.
+    /// Returns whether this node is producing a block that is not the last of its leader window.
     fn is_inside_window(&self) -> bool {
         let chain = self.driver.chain_status();
         self.driver.machine().role() == RoleState::Active

@@ -74,11 +74,12 @@ impl ChildrenCache {
 }
 
 const SET: u32 = DATA_SHREDS_PER_SET as u32;
-/// How many shred indices ahead Turbine children are computed: one leader's burst, which is wasted at a block's end.
+/// How far past the newest received shred index Turbine children are precomputed. It covers what a leader sends in one
+/// burst, and no more, because the work for indices past a block's end is wasted.
 const INDICES_AHEAD: u32 = 2 * SET;
-/// The shred indices in one precomputation job. They are few, because an arriving shred may have to wait for the job.
+/// The shred indices per job that precomputes Turbine children. Jobs are small so that they delay no retransmission.
 const INDICES_A_TIME: u32 = 4;
-/// The most slots tracked: the current one, the next, and a few earlier ones whose shreds may be late.
+/// The most slots with precomputed Turbine children: the current one, the next, and a few whose shreds may be late.
 const SLOTS_MAX: usize = 8;
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl ShredVerifier {
         self.genuine(node_state, bank, shreds, |shred| self.is_wanted(shred.header()).then_some(shred))
     }
 
-    /// Returns the wanted and correctly signed shreds in their original order, and counts the rest.
+    /// Returns the shreds that pass the header filter and signature check, in order, and counts the dropped ones.
     fn genuine<T: Send>(
         &self,
         node_state: &NodeState,
@@ -114,7 +114,7 @@ fn policy(root: Slot, shred_version: u16, bank: &Bank) -> Policy {
     Policy { root, max_slot, shred_version, rules }
 }
 
-/// The smallest batch for one thread. Fewer shreds are verified faster than another thread wakes up.
+/// The fewest shreds that one sigverify thread gets. For a smaller batch, waking a thread costs more than it saves.
 const SHREDS_A_THREAD_MIN: usize = 48;
 /// The number of FEC sets whose verified signature is cached, which is about a minute of full blocks.
 const VERIFIED_MAX: usize = 1 << 13;

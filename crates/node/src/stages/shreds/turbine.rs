@@ -1,8 +1,9 @@
 //! Retransmits other leaders' shreds to our Turbine children, and broadcasts ours to the root of each shred's tree.
 //!
-//! Each shred takes up to thousands of steps of a weighted shuffle, and a large stake sends it to dozens of nodes. In a
-//! large cluster workers do this, and the stage helps when their queue is full. Idle workers precompute children.
-//! Workers do not send from the TVU port, which is safe because no receiver checks the source.
+//! A shred's tree can take thousands of weighted shuffle steps to compute, and a high-stake node has dozens of
+//! children. In a large cluster, worker threads therefore retransmit, and precompute children when idle. The shred
+//! stage retransmits itself only when their queue is full. Workers do not send from the TVU port, which is safe because
+//! no receiver checks a shred's source address.
 
 use {
     super::children_cache::ChildrenCache,
@@ -158,8 +159,8 @@ impl Turbine {
         }
     }
 
-    /// Sends shreds of one block of ours, which are stored and logged, to the roots of their trees. The next leader,
-    /// the operator's receivers, the block engine or BAM, and DoubleZero get all of them.
+    /// Broadcasts each shred of our block to the root of its Turbine tree. The shreds must already be stored and
+    /// logged. Copies go to the next leader, the operator's shred receivers, the block engine or BAM, and DoubleZero.
     pub fn broadcast(&mut self, node_state: &NodeState, leading: &LeaderContext, bank: &Bank, shreds: &[Shred]) {
         let mut out: Vec<(SocketAddr, &Shred)> = Vec::new();
         let mut copies = Vec::new();
@@ -338,11 +339,11 @@ fn send<'a>(port: &UdpPort, shreds: impl Iterator<Item = (SocketAddr, &'a Shred)
 
 const EPOCHS_MAX: usize = 4;
 const REBUILD_AFTER: Duration = Duration::from_secs(5);
-/// The most shreds in one job, a few milliseconds of work. A shred that waits is late for all nodes downstream.
+/// The most shreds in one retransmit job (a few milliseconds). A longer job would delay them for all nodes downstream.
 const SHREDS_A_JOB: usize = 16;
 const JOBS_A_WORKER: usize = 2;
-/// The smallest cost, in steps of the weighted shuffle, for which a worker is woken.
+/// The least retransmit work, in steps of Turbine's weighted shuffle, that is worth waking a worker thread for.
 const WORK_MIN: usize = 4_000;
 const DRAWS_A_DATAGRAM: usize = 150;
-/// The smallest cluster for which children are precomputed. A smaller tree has one layer, and is cheap to compute.
+/// The fewest nodes for which Turbine children are precomputed. With fewer, the tree has one layer and is cheap.
 const AHEAD_NODES_MIN: usize = FANOUT + 3;

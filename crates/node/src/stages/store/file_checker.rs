@@ -29,7 +29,8 @@ pub(super) enum Verdict {
     Bad(String),
 }
 
-/// A vote file whose last vote is more slots than this ahead of a third of the stake must be from another chain.
+/// The most slots by which an imported vote history or tower file may be ahead of the cluster's tip (the slot that a
+/// third of the stake has reached). A file that is further ahead must be from another chain.
 const SLOTS_AHEAD_MAX: Slot = 64;
 
 impl FileChecker {
@@ -105,8 +106,8 @@ impl FileChecker {
         is_from_before.then(|| format!("its root {root} does not fit the hard fork at slot {fork}"))
     }
 
-    /// Returns an error text if `history` notarizes only other blocks than we replayed in those slots. One match is
-    /// enough to accept it, because a mismatch may be a leader's duplicate block.
+    /// Returns an error text if `history` seems to be from another chain: in the slots that we replayed, it notarizes
+    /// only blocks that differ from ours. One match clears it, because mismatches may be duplicate blocks.
     fn unknown_blocks(&self, history: &VoteHistory) -> Option<String> {
         let blockstore = &self.node_state.blockstore;
         let mut unknown = None;

@@ -1,4 +1,4 @@
-//! Keeps agave's vote history or tower file in the ledger folder current, or absent.
+//! Ensures that agave's vote history or tower file in the ledger folder is never stale, since agave would trust it.
 //!
 //! ```text
 //!   copied in ──► claim ──► merged ──► renamed to *.superseded ──► votes ──► written anew ──► release
@@ -60,16 +60,16 @@ pub struct LedgerFiles {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PendingWrite {
     None,
-    /// An earlier process died while owning the identity. An existing vote file came later, and is not overwritten.
+    /// A previous process crashed while voting. Its votes are exported, unless a file has been copied in since then.
     WriteIfAbsent,
     /// This process has owned the identity, so it must export its votes to agave's file.
     Write,
 }
 
-/// How often a voting machine checks the ledger folder for a stray vote history or tower file. Only the second check
-/// removes the file, so that a backup script has time to take its export away.
+/// How often a voting machine looks for an agave vote history or tower file, which would go stale as it votes. The file
+/// is removed only when seen twice, so that a backup script that has just exported it can move it away.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// The largest vote file read. Agave's history grows quadratically in a standstill, to about 20 MB in 1,000 slots.
+/// The largest agave vote history or tower file that is read. A history reaches 20 MB after 1,000 unfinalized slots.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 impl VoteFiles for LedgerFiles {
@@ -187,7 +187,7 @@ impl LedgerFiles {
         folders.map(|folder| folder.join(tower_file::file_name(identity))).collect()
     }
 
-    /// Returns whether another process may record votes. With a file vote store, any other recorded owner is dead.
+    /// Returns whether another process owns the identity in etcd. A file vote store cannot have another live owner.
     fn has_other_owner(&self, snapshot: &StoreSnapshot) -> bool {
         let owner = snapshot.owner.as_ref();
         self.setup.is_shared
@@ -356,7 +356,7 @@ fn set_aside(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Renames a vote file to `*.superseded`, but renames it back if its content is no longer `judged`.
+/// Renames agave's vote file to `*.superseded`. Undoes that if it has changed since it was read as `judged`.
 fn set_aside_unless_changed(path: &Path, judged: &[u8]) -> Result<(), String> {
     set_aside(path)?;
     let aside = path.with_extension("bin.superseded");

@@ -61,7 +61,7 @@ impl VotedBlocks {
         self.blockstore.sync_shreds(unsynced).map_err(|error| Failure::caused(Status::Failed, &error))
     }
 
-    /// Notes that the vote history has a vote for the block of `slot`.
+    /// Starts watching that replay reaches `slot`, for whose block the vote history already has a vote.
     pub(super) fn expect(&mut self, slot: Slot, now: MonoTime) {
         self.awaited = Some(MissingBlock { slot, tip: 0, tip_moved_at: now });
     }
@@ -99,7 +99,7 @@ impl VotedBlocks {
 
 const REMEDY: &str = "start the other validators. If all of them have lost power, restart the cluster from the newest \
     slot that one of them has, as the book's page on cluster restarts describes";
-/// The most ancestor blocks synced before a vote. Either machine of the pair synced older ones for earlier votes.
+/// The most ancestors synced to disk with a block that we vote for. Older ones were synced before earlier votes.
 const ANCESTORS_MAX: usize = 32;
 const OWN_SHREDS_WAIT_MAX: Duration = Duration::from_secs(1);
 const STANDSTILL: Duration = Duration::from_secs(15);

@@ -37,7 +37,7 @@ pub struct TestKv(Arc<Mutex<State>>);
 
 struct State {
     memory: MemoryKv,
-    /// The injected fault. `Some` loses every reply, and `Some(true)` still applies the transaction.
+    /// The injected fault. With `Some`, the fake vote store never replies, but `Some(true)` still applies writes.
     silent: Option<bool>,
     before: VecDeque<WriteHook>,
     writes: usize,
@@ -61,7 +61,7 @@ impl TestKv {
         visit(&mut self.0.lock().expect("not poisoned"))
     }
 
-    /// Loses every reply while `silent` is `Some`. With `Some(true)` transactions are still applied.
+    /// Makes the fake vote store drop its replies while `silent` is `Some`. With `Some(true)` it still applies writes.
     pub fn silent(&self, silent: Option<bool>) {
         self.inside(|inside| inside.silent = silent);
     }
@@ -85,7 +85,7 @@ impl TestKv {
         Keys::new(&self.inside(|inside| inside.genesis_hash), &leader().pubkey())
     }
 
-    /// Returns the owner record of the leader's identity, if there is one.
+    /// Returns the vote store's record of which machine owns the test validator's identity, if there is one.
     pub fn owner(&self) -> Option<OwnerRecord> {
         let key = self.keys().owner();
         self.inside(|inside| {
@@ -93,7 +93,7 @@ impl TestKv {
         })
     }
 
-    /// Opens the leader's vote store as machine number `node`.
+    /// Opens the test validator's vote store as the simulated machine number `node`.
     pub fn open(&self, node: u8) -> VoteStore {
         let opening = VoteStoreConfig {
             genesis_hash: self.inside(|inside| inside.genesis_hash),
@@ -203,7 +203,7 @@ impl Kv for TestKv {
     }
 }
 
-/// A fake clock that advances only when the vote store pauses.
+/// A fake clock that advances only when the vote store client sleeps between retries.
 #[derive(Default)]
 struct FakeClock(Duration);
 

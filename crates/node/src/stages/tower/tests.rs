@@ -69,7 +69,7 @@ impl Case {
         self.send_to_voter(VoterInput::Answered { id: VoteRequestId(id.0), recorded });
     }
 
-    /// Offers a tower to adopt. Returns its last voted block, whether that is replayed, and when its lockouts end.
+    /// Gives the stage a tower to adopt. Returns its last vote, whether that block is replayed, and when lockouts end.
     fn prepare(&mut self, adopted: AdoptedTower) -> (Option<BlockKey>, bool, Slot) {
         let takeover = Takeover { term: Term(3), identity: leader().pubkey(), outlives: None, tower: adopted };
         self.send_to_voter(VoterInput::Prepare(Box::new(takeover)));

@@ -1,4 +1,4 @@
-//! Tests that a vote is recorded, then signed, then sent, and that nothing is sent once the store or term is lost (I5).
+//! Tests that a vote is recorded, signed and sent in that order, and never after losing the identity or vote store.
 
 mod release;
 mod votes;
@@ -28,7 +28,7 @@ use {
     tandem_wire::contact_info::ContactInfo,
 };
 
-/// A fixture with the voting stage, its vote store and the readers of its links. It is also the next leader.
+/// A fixture with the voting stage, its vote store, its output channels, and a socket that acts as the next leader.
 struct Case {
     stage: VotePath,
     world: World,

@@ -36,12 +36,12 @@ pub struct Intake {
     pub verifier: VoteVerifier,
     /// The time at which each peer was banned. Its datagrams that were already queued then are dropped.
     banned_at: HashMap<Pubkey, Instant>,
-    /// Messages from the other machine of the pair.
+    /// The channel of votes and certificates that the failover partner relays to this machine.
     pub relayed: Option<Rx<RelayedMessage>>,
     handover: HandoverWatch,
 }
 
-/// The reason for dropping a Votor message. Only `Invalid` bans the sender, which may otherwise be ahead or behind.
+/// The reason for dropping a Votor message. Only `Invalid` bans the sender, since the rest happen to honest peers too.
 enum DropReason {
     Message(MessageError),
     /// The sender is not in the validator set of the voted slot's epoch.
@@ -148,8 +148,8 @@ impl Intake {
         }
     }
 
-    /// Verifies a message relayed by the pair's other machine. That machine also relays its own votes and certificates,
-    /// so this is no evidence of a duplicate instance, nor that our votes reach the cluster.
+    /// Verifies a vote or certificate relayed by the failover partner. If it has our own signature, the partner may
+    /// have made it, so it shows neither a duplicate instance nor that our votes reach the cluster.
     fn take_relayed(
         &mut self,
         now: MonoTime,
@@ -207,7 +207,7 @@ impl Intake {
         }
     }
 
-    /// Returns true if a block of the pair will reward this vote, whichever machine produces it.
+    /// Returns whether our validator leads the block that rewards this vote, whichever of its machines produces it.
     pub fn is_rewarded_by_us(&self, root: &Bank, vote: Vote) -> bool {
         let payer = root.leader_at(vote.slot().saturating_add(NUM_SLOTS_FOR_REWARD)).filter(|_| earns_reward(vote));
         payer.is_some_and(|leader| is_own_leader(&self.shared.node_state, &leader))

@@ -1,12 +1,12 @@
 //! Verifies the signatures of Alpenglow votes on worker threads.
 //!
-//! Equal votes form a batch, of which only the aggregate signature is verified. A batch waits for more votes as long
-//! as it decides nothing. Certificates and fallback votes need a fifth of the stake or a multiple of it, so a batch
-//! that reaches such a share is verified at once.
+//! Equal votes form a batch, of which only the aggregate signature is verified. A batch waits for more votes as long as
+//! it cannot affect consensus. Certificates and fallback votes need 20 % of the stake or a multiple of it, so a batch
+//! that reaches such a threshold is verified at once.
 //!
-//! One bad vote makes its whole batch many times as expensive. So repeated votes are dropped unverified, and a voter
-//! that has spoiled a batch is isolated in separate batches. These share one slow worker with the votes that hardly
-//! any stake supports, of which a voter can invent any number.
+//! One bad signature forces its whole batch to be verified again, at many times the cost. So repeated votes are dropped
+//! unverified, and a voter that has spoiled a batch gets separate batches. Those go to one low-priority worker, as do
+//! votes that hardly any stake supports, because a malicious voter can invent any number of them.
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,7 @@ pub struct VoteVerifier {
     /// The fast and the slow verification queue, indexed by `FAST` and `SLOW`.
     lanes: [Lane; 2],
     batches: HashMap<BatchKey, Batch>,
-    /// Maps a slot to the vote that all voters have cast so far, apart from Finalize, or to `None` if they differ.
+    /// For each slot, the vote that all voters seen so far agree on, or `None` if they differ. Finalize is ignored.
     agreed: HashMap<Slot, Option<Vote>>,
     isolated_until: HashMap<Pubkey, MonoTime>,
     waiting: usize,
@@ -96,14 +96,14 @@ struct Job {
 }
 
 impl PendingVote {
-    /// Returns false if the slot is finalized, unless our block rewards the vote or it is from our own vote account.
+    /// Returns whether the vote is worth verifying: its slot is not finalized, our block rewards it, or it is ours.
     pub fn is_relevant(&self, vote: Vote, finalized: Slot) -> bool {
         vote.slot() > finalized || self.is_paid || self.is_own
     }
 }
 
 impl VoteVerifier {
-    /// Starts the workers, which ring `bell` after each batch.
+    /// Starts the threads that verify vote signatures. They wake the Votor stage through `bell` after each batch.
     pub fn start(shred_version: u16, bell: &Doorbell) -> io::Result<Self> {
         let lane = |name, threads| {
             let workers = Workers::start(PoolConfig { name, threads, room: threads }, bell, Job::run)?;
@@ -124,7 +124,7 @@ impl VoteVerifier {
         self.waiting < WAITING_MAX
     }
 
-    /// Returns true while a worker has a batch.
+    /// Returns whether a worker thread is verifying a batch of votes.
     #[cfg(test)]
     pub fn is_busy(&self) -> bool {
         self.lanes.iter().any(|lane| lane.workers.out() > 0)
@@ -155,7 +155,7 @@ impl VoteVerifier {
         true
     }
 
-    /// Counts the stake of this node's own vote, because the waiting votes may complete a certificate with it.
+    /// Adds our own vote's stake to the batch of equal votes, since together they may reach a certificate's threshold.
     pub fn count_own(&mut self, now: MonoTime, vote: Vote, rank: usize, stakes: Stakes) {
         self.count(now, (BatchKey { vote, is_isolated: false }, rank), stakes, now + GATHER_FOR);
     }
@@ -187,7 +187,7 @@ impl VoteVerifier {
         before - self.waiting
     }
 
-    /// Returns a batch that a worker has finished.
+    /// Returns the verification result of the next finished batch of votes, if there is one.
     pub fn take(&mut self) -> Option<VerifyResult> {
         let (key, verified) = self.lanes.iter_mut().find_map(|lane| lane.workers.take())?;
         if let Some(batch) = self.batches.get_mut(&key) {
@@ -209,7 +209,7 @@ impl VoteVerifier {
         self.isolated_until.retain(|_, until| now < *until);
     }
 
-    /// Adds the voter's stake to the batch, and makes the batch due by `latest`.
+    /// Adds a voter's stake to its batch of equal votes, and schedules the batch's verification by `latest` or sooner.
     fn count(&mut self, now: MonoTime, (key, rank): (BatchKey, usize), stakes: Stakes, latest: MonoTime) {
         let is_disputed = !key.is_isolated && !matches!(key.vote, Vote::Finalize { .. }) && {
             let agreed = self.agreed.entry(key.vote.slot()).or_insert(Some(key.vote));
@@ -279,7 +279,7 @@ impl Job {
     }
 }
 
-/// Returns how many of `parts` equal parts of `total` the stake fills.
+/// Returns `stake / total` in whole units of `1 / parts`. For example, 45 % of the stake is 2 of 5 parts.
 fn share(stake: u64, parts: u128, total: u64) -> u128 {
     (u128::from(stake) * parts).checked_div(total.into()).unwrap_or(0)
 }

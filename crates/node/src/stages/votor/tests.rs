@@ -148,7 +148,8 @@ fn a_true_certificate_says_how_far_the_cluster_is() {
     assert_eq!((case.tip(), case.refused()), (6, vec![]));
 }
 
-/// A node never receives its identity's votes, so only certificates reveal that another machine is casting them.
+/// Checks that a certificate with a vote of ours that this process did not cast is reported as a duplicate instance.
+/// Only certificates can reveal that, because no node sends votes to its own identity.
 #[test]
 fn a_certificate_with_our_vote_says_that_somebody_votes_for_us() {
     let mut case = Case::new();
@@ -197,7 +198,8 @@ fn what_is_not_true_is_counted_by_reason() {
     assert_eq!((case.refused(), case.tip()), (counts.to_vec(), 0));
 }
 
-/// A node never receives its own votes, so a vote with our key arrives here as if another machine had cast it.
+/// Checks that invalid votes are refused, and that the only staked voter's vote finalizes a block. That voter has our
+/// key, so its vote is also reported as cast by another machine.
 #[test]
 fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     let mut case = Case::new();
@@ -218,7 +220,7 @@ fn votes_are_checked_and_those_of_the_stake_make_a_block_final() {
     assert!(twin, "the role machine judges whose it was");
 }
 
-/// Votes for a decided slot are not verified, because the signature costs more than all other processing.
+/// Checks that votes for a finalized slot skip signature verification, which is the main cost of handling a vote.
 #[test]
 fn what_comes_when_its_slot_is_decided_is_not_checked() {
     let other = Pubkey::new_from_array([77; 32]);
@@ -244,7 +246,7 @@ fn what_comes_when_its_slot_is_decided_is_not_checked() {
     assert_eq!(lies(&mut case, 6), [("signature", 1)]);
 }
 
-/// Every validator verifies a leader's footer, so its certificates must be valid.
+/// Checks that our block's footer has valid certificates for the newest finalized block and for the rewarded votes.
 #[test]
 fn our_own_block_names_the_last_final_one_and_who_is_paid() {
     let mut case = Case::new();

@@ -39,8 +39,8 @@ pub fn senders(root: &Bank) -> HashSet<Pubkey> {
     stakes.flat_map(|stakes| stakes.staked_nodes().keys().copied().collect::<Vec<_>>()).collect()
 }
 
-/// Returns the voters' addresses to connect to. It returns none if we are unstaked, as they would refuse us, or if we
-/// are exiting after handing the identity over, as that would use up our successor's rate limit.
+/// Returns the voters' addresses to connect to. It returns none if we are unstaked, as they would refuse us, and none
+/// after a handover, as our attempts would use up the connection rate limit of the identity's new machine.
 pub fn voters(shared: &Shared, senders: &HashSet<Pubkey>) -> Voters {
     let node_state = &shared.node_state;
     if shared.relay.is_draining() || !senders.contains(&**node_state.identity.load()) {

@@ -55,7 +55,7 @@ impl<'a> StartAccounts<'a> {
         self.open.take().map_or_else(open, Ok)
     }
 
-    /// Shows the progress of long work on the accounts.
+    /// Publishes the progress of a long accounts operation, such as loading a snapshot, as the node's startup status.
     pub fn report(&self, Progress { doing, done, of, unit }: Progress) {
         match done < of {
             true => self.startup.advance(doing, done, of, unit),
@@ -117,5 +117,5 @@ impl Drop for StartAccounts<'_> {
     }
 }
 
-/// The smallest snapshot that is loaded while it downloads. A smaller one loads in a moment afterwards.
+/// The smallest snapshot archive that is loaded while it still downloads. For a smaller one, that saves little time.
 const PRELOAD_BYTES_MIN: u64 = 8 << 20;

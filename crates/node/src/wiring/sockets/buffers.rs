@@ -51,5 +51,5 @@ pub fn count_drops(
     })
 }
 
-/// The sleep of the drop-counting thread. The node joins it at exit, so this is as short as in the UDP receivers.
+/// How often the thread that counts kernel packet drops checks for shutdown. It is short because exit waits for it.
 const POLL: Duration = Duration::from_millis(100);

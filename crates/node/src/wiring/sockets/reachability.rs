@@ -68,14 +68,14 @@ struct Checker {
     /// The node's state, held weakly so that the port check does not keep a stopped node alive.
     node_state: Weak<NodeState>,
     stop: Arc<AtomicBool>,
-    /// The start times in this node's latest contact records. Each change of identity makes a new record.
+    /// The `outset` of each contact info that we recently gossiped, to tell our former identities from real peers.
     own_outsets: Vec<u64>,
     round: usize,
     last: Option<Report>,
     tcp: Option<TcpResult>,
 }
 
-/// The latest result for the TCP ports. They are probed less often, because a filtered one takes ten seconds.
+/// The latest reachability result for our TCP ports. They are probed rarely, as a firewalled one takes 10 s to fail.
 struct TcpResult {
     valid_until: Instant,
     closed: Vec<String>,
@@ -99,7 +99,7 @@ impl Checker {
         }
     }
 
-    /// Spot-checks the open ports until a full check is due or one has closed. Returns false if the node is stopping.
+    /// Keeps probing our ports until one is unreachable or a full check is due. Returns false if the node is stopping.
     fn watch_open_ports(&mut self) -> bool {
         let end = Instant::now() + INTERVAL;
         while Instant::now() < end {
@@ -197,7 +197,7 @@ impl Checker {
         Some((check, skipped))
     }
 
-    /// Rotates the nodes that probe our ports in each round, so that a few silent ones cannot hide the others.
+    /// Returns the peers to ask to probe our ports, starting with another each round in case the first never answer.
     fn rotate<'a>(&self, probers: &'a [SocketAddr]) -> impl Iterator<Item = SocketAddr> + use<'a> {
         probers.iter().copied().cycle().skip(self.round % probers.len().max(1)).take(probers.len())
     }
@@ -318,7 +318,7 @@ impl Checker {
 /// The delay before the first port check, which lets the QUIC servers start and gossip find its first peers.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The pause between spot checks, which lets the health verdict show a closed port within ten seconds.
+/// The pause between quick probes of our ports, short enough that an unreachable one is reported within ten seconds.
 const SPOT_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const TCP_INTERVAL: Duration = Duration::from_secs(300);
 /// The first pause after a failed or inconclusive port check. It doubles up to `RETRY_MAX`.

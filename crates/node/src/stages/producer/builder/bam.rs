@@ -1,6 +1,6 @@
-//! Takes bundles and BAM batches from the connected server, and chooses the scheduler queues that fill the block.
+//! Takes bundles and BAM batches from the connected Jito server, and chooses the scheduler queues that fill a block.
 //!
-//! While BAM supplies a block, our own queue waits. It takes the last third of a block in which BAM has fallen silent.
+//! While BAM supplies a block, transactions from our TPU wait. If BAM goes silent, they fill the block's last third.
 
 use {
     super::{BlockBuilder, OpenBlock, slot_time, working_bank},
@@ -23,7 +23,7 @@ pub(super) struct BlockBam {
 }
 
 impl OpenBlock {
-    /// Returns the scheduler's queues that may be served now, in their order.
+    /// Returns the scheduler queues from which this block may take transactions right now, highest priority first.
     pub(super) fn queues(&self, supplier: Option<&Supplier>) -> &'static [Queue] {
         if self.tips.is_cranking() {
             return &[Queue::TipCrank];

@@ -1,4 +1,4 @@
-//! The builder's part in scheduling: it hands paced batches to the workers, and takes their results back.
+//! Dispatches the scheduler's transaction batches to the worker threads, and records their results in our block.
 
 use {
     super::{BlockBuilder, slot_time, working_bank},
@@ -26,7 +26,7 @@ impl BlockBuilder {
         }
     }
 
-    /// Gives batches to the workers, and returns why there are no more.
+    /// Dispatches transaction batches to the workers until the scheduler yields no more, and returns why it stopped.
     pub(super) fn hand_out(&mut self, now: MonoTime, deadline: Option<MonoTime>) -> Pause {
         let Some(open) = self.open.as_ref().filter(|open| open.takes_transactions()) else { return Pause::Idle };
         let (room, slot_time) = (self.pacer.as_ref().map_or(u64::MAX, Pacer::room), slot_time(open.making.bank()));
@@ -102,5 +102,5 @@ impl BlockBuilder {
     }
 }
 
-/// How long the end of a block waits for running batches. An ordinary one finishes in time, and its fees are worth it.
+/// How long a block's end is delayed for executing batches. A typical batch finishes in time, so we keep its fees.
 const GRACE: Duration = Duration::from_millis(15);

@@ -70,8 +70,8 @@ impl BlockBuilder {
 }
 
 impl OpenBlock {
-    /// Returns whether more transactions may be executed. The wait for `ParentReady` has no bound, and even a trickle
-    /// of transactions pads a FEC set every 50 ms, so a waiting block pauses before it uses up the slot's shreds.
+    /// Returns whether more transactions may be executed. A block that awaits `ParentReady` pauses after a share of its
+    /// shreds, because the wait is unbounded and even light traffic uses up a padded FEC set every 50 ms.
     pub(super) fn takes_transactions(&self) -> bool {
         !self.is_optimistic || {
             let (used, limit) = self.making.data_shreds();
@@ -80,7 +80,7 @@ impl OpenBlock {
     }
 }
 
-/// A block may use this fraction (one in so many) of the slot's data shreds before `ParentReady`.
+/// A block started before `ParentReady` may use 1/`OPTIMISTIC_SHARE` of the slot's data shreds until that event.
 const OPTIMISTIC_SHARE: u32 = 8;
-/// The most discarded transactions requeued in one step, so that the workers can start on the new bank at once.
+/// The most transactions of an abandoned block that are requeued per step, so that the next block is not delayed.
 const RESCHEDULED_PER_STEP: usize = 256;

@@ -13,7 +13,7 @@ use {
 pub(super) struct QueueHandover {
     passes_left: u8,
     next_pass: MonoTime,
-    /// The lowest id of a transaction that was queued after the previous pass over the queue.
+    /// The first transaction id that the previous pass did not consider for sending to the identity's new owner.
     first_new_id: u64,
     unsent: VecDeque<u64>,
 }
@@ -43,7 +43,7 @@ impl BlockBuilder {
     }
 }
 
-/// The most transactions sent to the identity's new owner in one pass. The queues on the way fit these and new ones.
+/// The most queued transactions sent at once to the machine that takes over. It leaves its channels room for new ones.
 const PASSED_ON_MAX: usize = 10_000;
 const PASSED_ON_PER_STEP: usize = 128;
 const SECOND_PASS_AFTER: Duration = Duration::from_millis(100);

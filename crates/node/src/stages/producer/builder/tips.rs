@@ -1,8 +1,8 @@
 //! Cranks Jito's tip programs during block production. A transaction that writes a tip account runs only while our
 //! distribution account is the tip receiver, and the block builder's commission is within the operator's limit.
 //!
-//! The crank sets the block builder that the block engine or BAM names. Without one, or if that crank fails, it sets
-//! our identity with 0 %. Only if that fails too do such transactions run regardless, for their fees.
+//! The crank sets the block builder that the block engine or BAM names. Failing that, it makes our identity the builder
+//! at 0 % commission. If that fails too, tipping transactions run anyway, so that we earn their fees.
 
 use {
     super::{BlockBuilder, OpenBlock},
@@ -35,7 +35,7 @@ pub(super) struct BlockTips {
 
 #[derive(Clone, Copy, Default, PartialEq)]
 enum TipState {
-    /// The tips would go to somebody else, or the node has no tip flags.
+    /// Another validator is still Jito's tip receiver, or this node is not configured to collect tips.
     #[default]
     NotOurs,
     /// The tip crank transaction that sets this block builder is queued or executing.
@@ -62,7 +62,7 @@ impl BlockTips {
         if let TipState::Ours { builder, .. } = self.state { Some(builder) } else { None }
     }
 
-    /// Counts the tips since the last crank, and returns all that the block has earned by tips.
+    /// Adds the Jito tips received since the last crank to the block's earnings, and returns its tip totals.
     pub(super) fn settle(&mut self, bank: &Bank, programs: &TipPrograms) -> BlockEarnings {
         let share = |lamports: u64, part: u64, whole: u128| (u128::from(lamports) * u128::from(part) / whole) as u64;
         if let TipState::Ours { builder, balance } = &mut self.state {

@@ -15,12 +15,12 @@ use {
 type Refusal = &'static str;
 
 impl TransactionPool {
-    /// Queues a transaction that a child of `bank` could process, and counts any other.
+    /// Queues a transaction if a child of `bank` could process it. Otherwise drops it and counts the reason.
     pub fn insert(&mut self, transaction: VerifiedTransaction, bank: &Bank) {
         self.insert_from(if transaction.is_vote { "votes" } else { "transactions" }, transaction, bank);
     }
 
-    /// Queues a transaction again whose block was given up. Its signatures were verified when it first came.
+    /// Requeues a transaction from an abandoned block, without verifying its signatures a second time.
     pub fn insert_again(&mut self, transaction: VersionedTransaction, bank: &Bank) {
         if let Some(verified) = already_verified(transaction) {
             self.insert_from("abandoned", verified, bank);
@@ -57,7 +57,7 @@ impl TransactionPool {
         self.admit_or_defer(transaction, bank.block_height() + DEFERRED_BLOCKS_MAX, bank);
     }
 
-    /// Looks again at the transactions whose blockhash was unknown, because their sender may be ahead of our replay.
+    /// Retries the transactions whose blockhash was unknown on arrival, as replay may since have reached that block.
     pub(super) fn retry_deferred(&mut self, bank: &Bank) {
         for (transaction, last_height) in std::mem::take(&mut self.deferred) {
             self.admit_or_defer(transaction, last_height, bank);
@@ -95,7 +95,8 @@ impl TransactionPool {
         Ok(())
     }
 
-    /// Drops a payer's queued transactions until it can pay for all: top ones that cannot land, then the cheapest.
+    /// Drops a fee payer's queued transactions until `spendable` lamports cover the fees of the rest. It first drops
+    /// high-priority ones that are no longer valid, and then the lowest-priority ones.
     fn fit_offers(&mut self, payer: &Pubkey, spendable: u64, bank: &Bank) {
         for id in Vec::from_iter(self.payers.overdrawn(payer, spendable).take(OFFERS_CHECKED_MAX)) {
             let Work { transactions, fee, .. } = &self.waiting[&id];
@@ -194,7 +195,7 @@ const DEFERRED_BLOCKS_MAX: u64 = 8;
 const DEFERRED_MAX: usize = 4_096;
 /// The most queued transactions of an overdrawn fee payer that are rechecked when another one arrives.
 const OFFERS_CHECKED_MAX: usize = 4;
-/// A blockhash is good for this many blocks. A transaction with a durable nonce waits no longer than that either.
+/// The most blocks that a transaction stays queued: a blockhash's lifetime. It applies to durable nonces as well.
 const BLOCKHASH_BLOCKS_MAX: u64 = 150;
 /// A bundle is dropped at the end of the leader window, or after this many blocks if the window is missed.
 const BUNDLE_BLOCKS_MAX: u64 = 16;

@@ -1,4 +1,4 @@
-//! Checks the batches of BAM on their way into the pool, and gives each its result.
+//! Validates BAM's transaction batches before they are queued, and reports each batch's outcome back to BAM.
 
 use {
     super::{Completion, TransactionPool, Work, admission::label_of},
@@ -35,7 +35,8 @@ impl TransactionPool {
         }
     }
 
-    /// Sends BAM a batch's result. BAM retries by itself, so only a batch over its account copy budget is requeued.
+    /// Sends BAM the result of an executed batch. Failed batches are not requeued, because BAM retries them itself. The
+    /// exception is one that copies more account data than budgeted: it is requeued, and answered later.
     pub fn answer_batch(&mut self, completion: &mut Completion, executed: Option<&CommittedBatch>) {
         let result = match (completion.outcomes[0], executed) {
             (Outcome::Heavy { .. }, _) => return,
@@ -105,7 +106,7 @@ impl TransactionPool {
     }
 }
 
-/// Converts the error of the transaction at `index` for BAM, which numbers errors as bincode does.
+/// Converts the error of the transaction at `index` for BAM, whose error code is the bincode variant index.
 fn failure(index: usize, error: &TransactionError) -> Refusal {
     let variant = bincode::serialize(error).ok().and_then(|bytes| bytes.first_chunk().copied().map(u32::from_le_bytes));
     Refusal::Transaction(index, variant.unwrap_or(u32::MAX))

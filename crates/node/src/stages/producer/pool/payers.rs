@@ -1,4 +1,4 @@
-//! Lists the waiting transactions of each fee payer, so that one small balance cannot back a flood of them.
+//! Tracks each fee payer's queued transactions, so that a payer cannot queue more than its balance can pay fees for.
 
 use {
     super::Work,

@@ -1,4 +1,4 @@
-//! Tests that the claimed slots of a leader window are produced, and that their shreds replay to the same banks.
+//! Tests Alpenglow block production: reserved leader slots get blocks, and their shreds replay to the same banks.
 
 mod bam;
 mod early_start;
@@ -26,7 +26,7 @@ fn case_without(gates: Vec<Pubkey>) -> Case {
     })
 }
 
-/// Returns a fixture that is in the middle of producing slot 1, with slot 2 claimed.
+/// Returns a fixture that is in the middle of producing slot 1, and has reserved slot 2 in the vote store.
 fn producing() -> Case {
     producing_in(new_case())
 }
@@ -98,7 +98,7 @@ fn a_window_is_made_block_on_block_and_followers_get_the_same() {
     }
 }
 
-/// The block would hold only a third of these transactions if their requested compute units counted.
+/// Checks that blocks are filled by compute units used. By units requested, only a third of the transactions would fit.
 #[test]
 fn a_block_is_filled_by_what_its_transactions_used() {
     let mut case = producing();
@@ -122,7 +122,8 @@ fn a_block_that_ends_while_workers_run_has_exactly_what_they_committed() {
     assert_followed(&case.world, &mut case.blockstore, shreds, &case.made[0].0);
 }
 
-/// Replay purges an abandoned slot, so a later commit by a worker would leak into the next block of that slot.
+/// Checks that a block is reported as abandoned only once its workers are done. Replay then purges the slot, so a later
+/// commit would leak into the next block of that slot.
 #[test]
 fn a_block_is_given_up_when_no_worker_has_it_any_more() {
     let mut case = producing();
@@ -131,7 +132,7 @@ fn a_block_is_given_up_when_no_worker_has_it_any_more() {
     assert_eq!((case.outputs(), case.stage.builder.workers.out()), (vec!["abandoned 1".to_owned()], 0));
 }
 
-/// Other validators verify a footer's certificates, and an invalid one would make the block dead.
+/// Checks that an invalid certificate is left out of our footer, since other validators would mark the block dead.
 #[test]
 fn a_footer_that_is_not_true_is_left_out() {
     let mut case = new_case();

@@ -15,7 +15,7 @@ use {
     tandem_types::{Slot, Term},
 };
 
-/// A producer that leads every slot after slot 0. The test plays the voter, the voting stage and the clock.
+/// A fixture with a producer that leads all slots after 0. Tests supply the time and the other stages' replies.
 pub(super) struct Case {
     pub stage: ProducerStage,
     pub world: World,

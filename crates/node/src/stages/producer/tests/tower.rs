@@ -53,7 +53,7 @@ fn a_claimed_slot_becomes_a_block_and_the_next_is_claimed_meanwhile() {
     assert_eq!(case.world.shared.node_state.metrics.build.read().count(), 1);
 }
 
-/// The block would hold only a third of these transactions if their requested compute units counted.
+/// Checks that blocks are filled by compute units used. By units requested, only a third of the transactions would fit.
 #[test]
 fn a_block_is_filled_by_what_its_transactions_used() {
     let mut case = producing();

@@ -45,7 +45,7 @@ fn a_root_tells_what_became_of_leader_slots_and_how_soon_votes_landed() {
     assert_eq!((landed.count(), landed.sum), (1, 2.0));
 }
 
-/// All nodes snapshot the same slots, including those that were rooted only as ancestors of a later root.
+/// Checks that a block at a snapshot interval is snapshotted even if it is rooted only as a later root's ancestor.
 #[test]
 fn the_blocks_that_are_due_are_ordered_from_the_snapshot_writer() {
     let every = |blocks| std::num::NonZeroU64::new(blocks);
@@ -67,7 +67,7 @@ fn the_blocks_that_are_due_are_ordered_from_the_snapshot_writer() {
     assert_eq!(case.world.root.forks().root(), 7);
 }
 
-/// A bank on another fork would otherwise see the new root's accounts as soon as they are written.
+/// Checks that other forks are pruned before a root's accounts are stored, as their banks would read those accounts.
 #[test]
 fn other_forks_have_ended_before_a_root_is_written() {
     let mut case = Case::new();

@@ -89,7 +89,7 @@ fn a_node_that_cannot_agree_with_its_cluster_ends_and_says_what_it_may_lack() {
     }
 }
 
-/// The replaced version may have been dead for another reason, and the fetched one may not have been replayed yet.
+/// Checks that a divergence is reported only after the refetched block has failed replay, not just the one it replaced.
 #[test]
 fn a_block_that_was_fetched_counts_once_it_has_failed() {
     let mut case = Case::new();

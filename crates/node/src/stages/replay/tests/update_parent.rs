@@ -1,4 +1,4 @@
-//! Blocks with an UpdateParent marker, from their shreds to the frozen bank.
+//! Tests the replay of blocks that change their parent with an UpdateParent marker, from shreds to the frozen bank.
 
 use {
     super::*,
@@ -68,13 +68,13 @@ impl Chain {
         }
     }
 
-    /// Returns the leader's bank and the shreds of a block of slot 4 that has `prefix`, then a marker to slot 1.
+    /// Returns the leader's bank and shreds for slot 4: `prefix`, an UpdateParent marker to slot 1, and a transfer.
     fn updated_block(&self, shred_parent: Slot, prefix: Vec<Vec<u8>>) -> (Arc<Bank>, Vec<Shred>) {
         let (bank, body) = body(&self.leader, &self.one, 4, &[self.transfer(5_000_000)]);
         (bank, shred(&self.leader, 4, shred_parent, &[prefix, vec![marker(&self.one)], body].concat()))
     }
 
-    /// Returns the components before an UpdateParent marker, on slot 2: a transfer that recurs after it, and another.
+    /// Returns a header with parent slot 2, and two transfers. The first is repeated after the UpdateParent marker.
     fn prefix(&self) -> Vec<Vec<u8>> {
         vec![header(&self.two), entries(&self.two, &[self.transfer(5_000_000), self.transfer(7_000_000)])]
     }
@@ -192,7 +192,7 @@ fn the_old_parent_need_not_exist() {
     chain.assert_followed(&expected, &shreds);
 }
 
-/// A replay step for the block's start is queued, and the UpdateParent marker arrives before that step runs.
+/// Checks that a block is not marked dead if its UpdateParent marker arrives while its start is queued for replay.
 #[test]
 fn a_marker_that_overtakes_a_replay_step_does_not_make_the_block_dead() {
     let mut chain = Chain::new(true);

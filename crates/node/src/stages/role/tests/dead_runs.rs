@@ -105,7 +105,7 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
     })
 }
 
-/// Returns a primary's vote store commands when `owner` holds the identity, and process 1 used its ledger before.
+/// Returns the vote store commands of a restarted primary (process 2, formerly 1) that finds `owner` has the identity.
 fn approach(owner: InstanceId) -> Vec<StoreCommand> {
     let (world, readers, _ledger) = world();
     runs::record(world.folder.path(), HOST, InstanceId([1; 16])).expect("recorded");

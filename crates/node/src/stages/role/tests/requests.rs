@@ -1,4 +1,4 @@
-//! Tests the role stage with a real voting stage. The test plays the voter, the producer and the clock.
+//! Tests `set-identity` and other requests to the role stage, with a real voting stage and a fake voter and producer.
 
 mod exits;
 
@@ -312,7 +312,8 @@ fn a_refused_request_does_not_leave_its_key_behind() {
     }
 }
 
-/// A second request can arrive while a takeover waits. If its refusal removed the key, the node would claim and exit.
+/// Checks that refusing a second `set-identity` does not unload the keypair of one that is still in progress. The node
+/// would otherwise claim the identity without its key, and exit.
 #[test]
 fn a_refusal_does_not_take_the_key_of_a_takeover_under_way() {
     let mut case = Case::new(config(ConfiguredRole::Secondary, OnLoss::Exit));

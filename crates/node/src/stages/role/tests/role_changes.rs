@@ -1,4 +1,4 @@
-//! Tests which identity a process shows while it switches repeatedly between voting and standing by.
+//! Tests which identity a process uses in gossip, TLS and RPC while it switches between voting and standing by.
 
 use {
     super::*,

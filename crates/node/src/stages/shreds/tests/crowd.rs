@@ -121,7 +121,7 @@ fn a_changed_address_counts_at_once_and_keeps_the_trees_that_were_drawn_ahead() 
     assert!(sent > 0, "this node has a child for one of the shreds");
 }
 
-/// Precomputed Turbine children are invalid after an identity change, which moves the node within the tree.
+/// Checks that an identity change discards the precomputed Turbine children, since it moves us within the tree.
 #[test]
 fn what_was_drawn_for_one_identity_is_not_used_by_another() {
     let mut case = Case::new();

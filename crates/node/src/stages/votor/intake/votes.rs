@@ -26,7 +26,7 @@ impl CountedVotes<'_> {
 }
 
 impl Intake {
-    /// Queues a vote for verification, unless it could change nothing.
+    /// Queues a vote for signature verification, unless it is a repeat, or too late for both consensus and rewards.
     pub(super) fn queue(&mut self, now: MonoTime, counted: CountedVotes<'_>, vote: Vote, pending: PendingVote) {
         let (rank, finalized) = ([pending.rank], counted.pool.finalized());
         if !pending.is_relevant(vote, finalized) {
@@ -44,7 +44,7 @@ impl Intake {
         }
     }
 
-    /// Returns the events for a verified batch. The caller must count them before any other vote.
+    /// Turns a verified batch of votes into consensus pool events. The caller must apply them before any other vote.
     pub(super) fn take_verified(
         &mut self,
         now: MonoTime,

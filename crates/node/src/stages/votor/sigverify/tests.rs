@@ -37,7 +37,7 @@ fn sizes(verifier: &mut VoteVerifier) -> Vec<usize> {
     sizes
 }
 
-/// Returns true if a batch is verified without any time passing.
+/// Returns whether the verifier checks any batch of votes immediately, instead of waiting for more votes.
 fn begins(verifier: &mut VoteVerifier) -> bool {
     verifier.dispatch(now(), 4);
     !sizes(verifier).is_empty()
@@ -48,7 +48,7 @@ fn receive(verifier: &mut VoteVerifier, vote: Vote, rank: usize, stake: u64) -> 
     begins(verifier)
 }
 
-/// Returns after how many voters, each with 1 % of the stake, a batch was verified.
+/// Sends a Skip vote with 1 % of the stake for each rank, and returns the vote counts that triggered a verification.
 fn verified_after(verifier: &mut VoteVerifier, ranks: impl Iterator<Item = usize>) -> Vec<usize> {
     (1..).zip(ranks).filter(|(_, rank)| receive(verifier, SKIP, *rank, 1)).map(|(count, _)| count).collect()
 }

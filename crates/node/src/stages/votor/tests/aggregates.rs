@@ -49,7 +49,7 @@ impl Case {
         [Counter::VotesCheckedTogether, Counter::VotesCheckedApart].map(|counter| self.world.count(counter))
     }
 
-    /// Returns the first slot whose votes our block rewards if `we_pay`, or else another leader's block.
+    /// Returns the first slot whose votes are rewarded in a block of ours (`we_pay`), or in another leader's block.
     fn slot(&self, we_pay: bool) -> Slot {
         let is_ours = |slot| self.world.root.leader_at(slot).unwrap().identity == leader().pubkey();
         (1..).find(|slot| is_ours(slot + NUM_SLOTS_FOR_REWARD) == we_pay).unwrap()
@@ -96,7 +96,8 @@ fn a_false_one_costs_the_others_nothing() {
     assert_eq!(case.footer_after(slot), (false, 3));
 }
 
-/// Two swapped signatures are valid only in aggregate, so dropping the repeated vote later would corrupt the aggregate.
+/// Checks a batch in which two voters swap signatures, and one of them has voted before. The pair is valid only in
+/// aggregate, so the other vote must be refused: counting it alone would make the certificate invalid.
 #[test]
 fn a_signature_that_only_fits_with_a_repeated_vote_is_refused() {
     let mut case = five();
@@ -116,7 +117,7 @@ fn who_is_twice_among_them_counts_once() {
     assert_eq!((case.footer_after(slot), case.refused()), ((false, 3), vec![]));
 }
 
-/// Late votes, whose slot the consensus pool has pruned, are rewarded even if their batch has a repeated vote.
+/// Checks that votes for an already finalized slot are rewarded, even if they arrive together with a repeated vote.
 #[test]
 fn all_are_paid_who_come_late_with_one_that_is_paid_already() {
     let mut case = five();

@@ -1,4 +1,4 @@
-//! Tests the result of each kind of BAM batch, and what a block holds when BAM waits, stalls or goes.
+//! Tests the results reported for BAM batches, and what fills a block when BAM is delayed, stalls or disconnects.
 
 use {
     super::{pool::finish, *},
@@ -35,7 +35,7 @@ struct Bam {
 }
 
 impl Bam {
-    /// Returns a leader under BAM that has started slot 4 early.
+    /// Returns a leader that is connected to BAM, and has started slot 4 before its `ParentReady` event.
     fn started_early() -> Self {
         let mut case = new_case();
         let [distribution_program, upload_authority] = [2, 3].map(|n| Pubkey::new_from_array([n; 32]));

@@ -1,4 +1,4 @@
-//! Fast leader handover: slot 4 is started on slot 3 before `ParentReady`.
+//! Tests fast leader handover, in which the producer starts slot 4 on slot 3 before `ParentReady` confirms that parent.
 
 use {
     super::*,
@@ -7,7 +7,7 @@ use {
     tandem_epoch::{gate_ids, release_gates},
 };
 
-/// Lets the stage lead after slots 1 to 3 were made elsewhere, and returns the last of them.
+/// Gives the producer frozen banks for slots 1 to 3, allows it to lead from slot 4, and returns the bank of slot 3.
 fn after_first_window(case: &mut Case) -> Arc<Bank> {
     case.ready(1, case.root());
     let mut last = case.world.root.clone();

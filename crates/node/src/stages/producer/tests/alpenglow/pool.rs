@@ -50,7 +50,7 @@ fn offers_that_cannot_pay_or_land_never_reach_the_queue() {
     assert_eq!(finish(&mut case), 2);
 }
 
-/// Returns a transaction that pays 5,000 lamports for its signature, and `price` more.
+/// Returns a transaction with a signature fee of 5,000 lamports and a priority fee of `price` lamports.
 fn offer(payer: &Keypair, price: u64, blockhash: Hash) -> Transaction {
     let budget = |tag: u8, value: &[u8]| Instruction::new_with_bytes(COMPUTE_BUDGET, &[&[tag], value].concat(), vec![]);
     let calls = [budget(2, &1_000_u32.to_le_bytes()), budget(3, &(1_000 * price).to_le_bytes())];

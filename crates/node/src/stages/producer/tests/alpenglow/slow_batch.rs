@@ -1,4 +1,4 @@
-//! A block ends on time while a batch waits for the disk, and the batch's accounts are read before it is handed out.
+//! Tests that our block ends on time although a worker is stuck reading an account, and that accounts are prefetched.
 
 use {
     super::*,
