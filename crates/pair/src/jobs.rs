@@ -1,5 +1,5 @@
-//! The commands of `validator pair` that run on the workstation. Those that change machines edit the folder in memory,
-//! and leave the rest to `change.rs`.
+//! The `validator pair` commands that run on the operator's workstation. A command that changes machines first edits
+//! the pair's configuration folder in memory, and `change.rs` then applies that configuration to the machines.
 
 mod apply;
 mod drill;

@@ -1,7 +1,7 @@
-//! Implements `validator pair` and `validator certs`, which manage a pair over ssh from the operator's workstation.
+//! Implements `validator pair` and `validator certs`, which manage a failover pair over ssh from a workstation.
 //!
-//! No step costs etcd's quorum or stops the votes. Each follows from the machines' current state, so a run can resume.
-//! Read `plan.rs` first, then `change.rs`. The machines run `packaging/pair/agent.sh`.
+//! No step breaks etcd's quorum or stops voting. Steps are planned from the machines' current state, so an interrupted
+//! command can be rerun. Read `plan.rs` first, then `change.rs`. The machines run `packaging/pair/agent.sh`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

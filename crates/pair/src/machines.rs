@@ -1,4 +1,4 @@
-//! Holds the connections to the machines of a pair, and the latest facts from each.
+//! The ssh sessions to a failover pair's machines, with the last polled status of each one's files and services.
 
 use {
     crate::{
@@ -57,12 +57,12 @@ impl Machines {
         self
     }
 
-    /// Locks each reachable machine against other `validator pair` commands, which all lock in the same order.
+    /// Locks each reachable machine against other `validator pair` commands, in a fixed order to avoid deadlocks.
     pub fn lock(&mut self) -> Result<(), Failure> {
         self.0.iter_mut().filter_map(|remote| remote.session.as_mut()).try_for_each(Session::lock)
     }
 
-    /// Fails if a machine that stays in the pair could not be reached.
+    /// Fails if a machine could not be reached over ssh, unless that machine is being replaced.
     pub fn require_all(&self) -> Result<(), Failure> {
         let Some(remote) = self.0.iter().find(|it| it.error.is_some() && !it.machine.is_retired) else { return Ok(()) };
         let name = &remote.machine.name;
@@ -91,8 +91,8 @@ impl Machines {
         active.filter(|(_, node)| node.role == "ACTIVE").max_by_key(|(_, node)| node.term).map(|(index, _)| index)
     }
 
-    /// Waits until the identity's next leader slot is far enough away. With much stake that never happens, so it waits
-    /// for half a minute at most.
+    /// Waits for a gap between our leader slots, so that a restart or handover misses no block. A validator with much
+    /// stake may never have a long enough gap, so the wait ends after 30 s.
     pub fn await_gap(&mut self) {
         self.await_gap_of(None);
     }
@@ -109,7 +109,7 @@ impl Machines {
         }
     }
 
-    /// Returns the identity's failover history. Release 0.2.0 omits their costs, so a newer validator is asked first.
+    /// Fetches the failover history. A validator newer than 0.2.0 is asked first, as it also reports missed votes.
     pub fn history(&mut self) -> Result<HistoryReport, Failure> {
         let mut order: Vec<&mut Remote> = self.0.iter_mut().filter(|remote| remote.node().is_some()).collect();
         order.sort_by_key(|remote| remote.changes.is_none());
@@ -219,11 +219,12 @@ fn open_etcd(folder: &Folder, machine: &folder::Machine) -> Option<EtcdKv> {
     EtcdKv::open_through(options, move || ssh::tunnel(&place, &host, port)).ok()
 }
 
-/// A step that disturbs etcd or the voting machine begins at least this many slots before our next leader slot.
+/// The slots that must remain before our next leader slot when a step disturbs etcd or the voting machine.
 const GAP_SLOTS: u64 = 24;
-/// The slots needed before a leader window to log in to BAM. It is a guess, as BAM does not publish its cutoff.
+/// The slots that must remain before our leader window for BAM to accept a login. BAM does not say, so it is a guess.
 const BAM_GAP_SLOTS: u64 = 50;
 const GAP_TIME_MAX: Duration = Duration::from_secs(30);
 pub const QUERY_TIMEOUT: Duration = Duration::from_secs(180);
-/// A remote step's timeout. apt may wait for its lock, a Tower takeover for 512 slots. ssh detects dead hosts sooner.
+/// The timeout of a command on a remote machine. It is long because apt may wait for its lock, and a Tower BFT takeover
+/// may wait 512 slots.
 const STEP_TIME_MAX: Duration = Duration::from_secs(900);

@@ -1,7 +1,7 @@
-//! Decides the next step that brings the machines in line with the pair's folder. It does no I/O and remembers nothing.
+//! Plans the next step that makes a pair's machines match its configuration folder. It does no I/O and keeps no state.
 //!
-//! A step follows from the present state alone, so a command that is interrupted resumes by being run again. The
-//! printed plan is the same function applied to predicted states.
+//! A step depends only on the machines' current state, so an interrupted command resumes when it is run again. To print
+//! a whole plan in advance, the planner runs on the state that it predicts after each step.
 
 mod etcd;
 #[cfg(test)]
@@ -16,7 +16,7 @@ pub struct State {
     pub members: Option<Vec<Member>>,
     pub votes: Votes,
     pub scope: Scope,
-    /// Whether an etcd member stores a vote history. New, empty members must then never form a majority.
+    /// Whether any etcd member holds vote history. If so, empty new members must not form a quorum without it.
     pub has_history: bool,
     /// Whether the voting machine is one that cannot be reached and is being replaced.
     pub has_unreachable_owner: bool,
@@ -44,7 +44,7 @@ pub struct Machine {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Service {
     Running,
-    /// The service should run, and does not.
+    /// The service is enabled but not running.
     Stopped,
     /// The operator has turned the service off, so it stays off.
     Disabled,
@@ -137,7 +137,7 @@ pub enum Step {
 pub enum Decision {
     Do(Step),
     Wait(Wait),
-    /// The update has broken this machine's validator, so the other one must vote and is not updated.
+    /// Abort, because the update broke this machine's validator. The other validator stays unchanged and votes.
     GiveUp(usize),
     /// The next step would break etcd's quorum or stop the voting, for this reason.
     Refuse(String),
@@ -174,7 +174,7 @@ impl State {
         parts.into_iter().flatten().min_by_key(rank).unwrap_or(Decision::Done)
     }
 
-    /// Returns the steps that would follow if each one worked, each with its description, and how the plan would end.
+    /// Predicts all remaining steps, assuming each succeeds. Returns them with descriptions, and the final decision.
     pub fn plan(&self) -> (Vec<(Step, String)>, Decision) {
         let (mut state, mut steps) = (self.clone(), Vec::new());
         for _ in 0..ROUNDS_MAX {

@@ -20,7 +20,7 @@ use {
 pub struct Session {
     place: String,
     child: Child,
-    /// The remote shell's input. A thread writes it, so that a machine which stops reading causes a timeout, no hang.
+    /// The remote shell's stdin. A separate thread writes it, so that a call can time out if the machine stops reading.
     input: Sender<String>,
     lines: Receiver<String>,
     /// Whether a remote call got no reply. The session is then unusable, as a late reply would answer the next call.
@@ -43,7 +43,7 @@ pub fn command(place: &str, script: &str) -> Command {
     command
 }
 
-/// Returns the command that connects its input and output to a TCP port of the machine. It needs no port forwarding.
+/// Returns an ssh command that connects its stdin and stdout to a remote TCP port, even if port forwarding is off.
 pub fn tunnel(place: &str, host: &str, port: u16) -> Command {
     let copy = r#"exec 3<>"/dev/tcp/$1/$2" || exit; printf '\0'; cat <&0 >&3 & cat <&3 & wait -n; kill $(jobs -p)"#;
     command(place, &format!("exec bash -c {} tunnel {} {port}", quote(copy), quote(host)))
@@ -113,7 +113,7 @@ impl Session {
         let _the_missing_reply_reports_it = self.input.send(text);
     }
 
-    /// Returns the rest of the next line that has `marker`. Other lines, such as those of ssh, explain a failure.
+    /// Waits for an output line with `marker`, and returns the text after it. If ssh exits, its last line is the error.
     fn await_line(&self, marker: &str, time_max: Duration) -> Result<String, String> {
         let (end, mut last_words) = (Instant::now() + time_max, String::from("it has closed the connection"));
         loop {
@@ -154,7 +154,7 @@ fn ask_password(place: &str) -> Result<String, Failure> {
         .ok_or_else(|| Failure::failed(format!("sudo needs a password for {place}: run this at a terminal")))
 }
 
-/// The remote script that opens a root shell. sudo prints its prompt once for each password that it wants.
+/// The remote script that opens a root shell. It prints `tandem-login password` whenever sudo needs a password.
 const LOGIN: &str = r#"shell='echo tandem-login ready; exec sh -s'
 [ "$(id -u)" != 0 ] || exec sh -c "$shell"
 command -v sudo >/dev/null || { echo 'the user is not root, and sudo is not installed there'; exit 1; }

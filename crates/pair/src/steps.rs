@@ -1,4 +1,4 @@
-//! Takes one step of a plan. Each step either runs to its end on the machine, or can be repeated.
+//! Executes the planned steps that reconfigure a pair. An interrupted step still finishes remotely or can be repeated.
 
 use {
     crate::{
@@ -24,7 +24,7 @@ use {
 };
 
 impl Change<'_> {
-    /// Takes a step that the planner has chosen.
+    /// Executes one planned change to the pair's machines, such as a restart or a handover.
     pub fn take(&mut self, step: Step) -> Result<(), Failure> {
         match step {
             Step::InstallEtcdFiles(index) => self.call(index, &["staged", "install_etcd"]).map(drop),
@@ -102,7 +102,7 @@ impl Change<'_> {
         outcome
     }
 
-    /// Makes a machine take over the identity, whatever the other one does.
+    /// Makes machine `index` take over the identity at once, without waiting for a gap between our leader slots.
     pub fn hand_over_now(&mut self, index: usize) -> Result<(), Failure> {
         take_over(&mut self.machines.0[index])
     }
@@ -131,7 +131,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Waits for a moment without leader slots, and takes etcd's leadership from a member that is about to stop.
+    /// Prepares to stop etcd member `id`: waits until our leader slots are far away, then moves Raft leadership off it.
     fn relieve(&mut self, id: Option<u64>) {
         let Some(leader) = self.member_with(|own| Some(own) == id) else { return };
         self.machines.await_gap();
@@ -184,7 +184,7 @@ impl Change<'_> {
         self.change_members(&MemberChange::Remove(id), |view| view.members.iter().all(|member| member.id != id))
     }
 
-    /// Retries an etcd membership change until `is_done`. etcd refuses one for seconds after a member has connected.
+    /// Retries an etcd membership change until `is_done`, as etcd refuses changes for seconds after a member connects.
     fn change_members(&mut self, change: &MemberChange, is_done: impl Fn(&MemberView) -> bool) -> Result<(), Failure> {
         let stays = |own: u64| !matches!(change, MemberChange::Remove(id) if *id == own);
         let etcd = self.member_with(stays).and_then(|index| self.machines.0[index].etcd.clone());
@@ -212,7 +212,7 @@ impl Change<'_> {
         self.machines.0.iter().position(|remote| remote.view.as_ref().is_some_and(|view| is_wanted(view.own_id)))
     }
 
-    /// Temporarily opens the other machines' firewalls for a replacement machine. The permanent rules come last.
+    /// Opens the other machines' firewalls for a replacement machine, until a later step installs permanent rules.
     pub fn admit_new_machines(&mut self) -> Result<(), Failure> {
         let retired = self.folder.machines.iter().filter(|machine| machine.is_retired);
         let new = retired.filter_map(|old| self.folder.current().find(|machine| machine.name == old.name));
@@ -230,7 +230,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Removes the records of replaced machines from etcd and from the pair's folder.
+    /// Deletes replaced machines' snapshot addresses from etcd, and their entries from the pair's configuration.
     pub fn finish_replacement(&mut self) -> Result<(), Failure> {
         if !self.folder.has(RETIRED) {
             return Ok(());
@@ -246,7 +246,7 @@ impl Change<'_> {
         self.folder.commit()
     }
 
-    /// Deletes the addresses that validators have published in etcd, except the newest of each running one.
+    /// Deletes the snapshot download addresses published in etcd, except the newest of each running validator.
     fn delete_old_addresses(&self) -> Option<()> {
         let facts =
             self.machines.0.iter().filter_map(|remote| remote.facts.as_ref()).find(|it| it.store().is_some())?;
@@ -279,7 +279,7 @@ pub fn take_over(remote: &mut Remote) -> Result<(), Failure> {
     }
 }
 
-/// The longest that etcd tries to connect to a member. It allows one second more than its election timeout.
+/// The time to wait for etcd to stop dialing a dead member. etcd's dial timeout is its election timeout plus 1 s.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(4);
 const RETRY_EVERY: Duration = Duration::from_millis(700);
 const RETRY_MAX: Duration = Duration::from_secs(120);

@@ -184,7 +184,7 @@ pub fn role(facts: &Facts) -> Role {
     }
 }
 
-/// Returns whether this machine owned the identity last. One that is down did if the recorded owner is not running.
+/// Returns whether this machine held the identity last. A stopped validator is assumed to have, if no running one did.
 fn is_last_owner(machines: &Machines, facts: &Facts) -> bool {
     let Some(store) = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store()) else { return false };
     let Some(owner) = &store.owner else { return false };
@@ -195,7 +195,7 @@ fn is_last_owner(machines: &Machines, facts: &Facts) -> bool {
     }
 }
 
-/// Returns whether the identity's votes are landing, going only by the validators' own health verdict.
+/// Returns whether the identity's votes are landing on chain, according to the validators' own health checks.
 pub fn votes(machines: &Machines) -> Votes {
     let nodes: Vec<&NodeStatus> = machines.0.iter().filter_map(Remote::node).filter(|node| node.caught_up).collect();
     let store = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store());
@@ -229,5 +229,5 @@ fn file_name(target: &str) -> String {
 }
 
 pub const CONFIGURATION: &str = "/etc/tandem/validator.toml";
-/// The slots after a takeover within which the health verdict turns red if votes do not land.
+/// The slots to wait after a takeover before trusting the health check, which needs that long to notice missing votes.
 const PROOF_SLOTS: u64 = 40;

@@ -1,4 +1,4 @@
-//! Reads and edits the text files of the pair's folder, and keeps their comments and layout.
+//! Reads and edits a pair's TOML and environment files, keeping their comments and layout.
 
 use {
     std::{collections::BTreeMap, net::IpAddr},
@@ -21,7 +21,7 @@ pub fn variables(text: &str) -> Settings {
         .collect()
 }
 
-/// Returns the keys of a `validator.toml` without its sections, or `None` if it is not TOML.
+/// Parses a `validator.toml` into one flat map of the settings of all sections. Returns `None` for invalid TOML.
 pub fn keys(text: &str) -> Option<BTreeMap<String, Value>> {
     let table: Table = text.trim_start_matches('\u{feff}').parse().ok()?;
     let flat = table.into_iter().flat_map(|(name, value)| match value {
@@ -31,7 +31,7 @@ pub fn keys(text: &str) -> Option<BTreeMap<String, Value>> {
     Some(flat.collect())
 }
 
-/// Returns each setting that differs between two versions of a file, with its change in words. Tokens are not shown.
+/// Returns each setting that differs between two versions of a file, with an "old -> new" text that hides secrets.
 pub fn differences(path: &str, before: &str, after: &str) -> Vec<(String, String)> {
     let read = |text| match path.ends_with(".toml") {
         true => keys(text).unwrap_or_default().into_iter().map(|(name, value)| (name, value.to_string())).collect(),
@@ -51,7 +51,7 @@ pub fn differences(path: &str, before: &str, after: &str) -> Vec<(String, String
     names.filter(|name| before.get(*name) != after.get(*name)).map(describe).collect()
 }
 
-/// Sets one variable of an environment file, in its line if it has one.
+/// Sets one variable in the text of an environment file, replacing the variable's existing line if there is one.
 pub fn set_variable(text: &str, name: &str, value: &str) -> String {
     let (line, is_it) = (format!("{name}={value}"), |line: &str| variables(line).contains_key(name));
     let kept = text.lines().map(|old| if is_it(old) { &line } else { old });
@@ -104,7 +104,7 @@ pub fn host_and_port(urls: &str) -> Option<(&str, u16)> {
     Some((host.trim_matches(['[', ']']), port.parse().ok()?))
 }
 
-/// Returns true for a host name or an address. Such a text is safe in scripts and in the files of other programs.
+/// Returns whether `host` is a valid host name or IP address, and so needs no escaping in scripts or config files.
 pub fn is_host(host: &str) -> bool {
     let is_label = |label: &str| {
         !label.is_empty() && !label.starts_with('-') && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
@@ -115,7 +115,7 @@ pub fn is_host(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok() || name.split('.').all(is_label) && !ends_in_number
 }
 
-/// Returns true for a user name. It goes to ssh as an argument, where a leading dash would make it an option.
+/// Returns whether `name` is a valid user name. A leading dash is refused, because ssh would read it as an option.
 pub fn is_user(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
 }

@@ -7,7 +7,7 @@
 //!                     ParentReady 12 before the end: the cluster has gone on without us
 //! ```
 //!
-//! All deadlines count from that event, as the other validators' timeouts do. Each block builds on the previous one, so
+//! Deadlines count from the first `ParentReady`, like the voters' timeouts. Each block builds on the previous one, so
 //! a slot without a block ends the window (core/src/block_creation_loop.rs: produce_window). Unlike in agave, a node
 //! that takes over within a window continues from its predecessor's last block, if that is replayed in time.
 //!
@@ -28,8 +28,8 @@ use {
     tandem_types::{Block, BlockId, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// A ParentReady event: a leader window may be built on `parent`. A window may get several, and they may be repeated
-/// after a change of identity.
+/// A ParentReady event, which allows a leader window to be built on `parent`. One window may have several ready
+/// parents, and their events may be sent again after this node changes its identity.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadyParent {
     /// The first slot of the leader window, which is 1 for the window of the genesis block.
@@ -43,7 +43,7 @@ pub struct ReadyParent {
 
 #[derive(Default)]
 pub(crate) struct Window {
-    /// The latest leader window with a ready parent, whoever leads it, or our next one if it has an optimistic parent.
+    /// The latest leader window with a ParentReady, whoever leads it, or our next window if we may start it early.
     turn: Option<LeaderWindow>,
 }
 
@@ -58,14 +58,14 @@ struct LeaderWindow {
     parents: BTreeMap<Block, bool>,
     /// The window's frozen blocks, whichever machine produced them.
     made: BTreeMap<Slot, BlockId>,
-    /// The slots with shreds that we did not produce. Shreds from before ParentReady are found at a slot's start.
+    /// The window's slots for which shreds that this machine did not produce have arrived since ParentReady.
     existing: BTreeSet<Slot>,
     /// The window's first slot that has no block and is not in production.
     next: Slot,
 }
 
 impl Window {
-    /// Handles one event. `has_ended` says that the event has ended the block in production.
+    /// Updates the leader window for one event. `has_ended` means that the event ended the block in production.
     pub(crate) fn handle(
         &mut self,
         production: &mut ProductionState,
@@ -188,7 +188,7 @@ impl LeaderWindow {
         self.next += 1;
     }
 
-    /// Keeps the optimistic parent of the block in production if it is ready, or else switches to one that is.
+    /// Confirms the parent of a block that was started early if `ParentReady` named it, or else switches parents.
     fn settle_parent(&self, production: &mut ProductionState, out: &mut Vec<Effect>) {
         let Some(optimistic) = production.producing().and_then(|producing| producing.optimistic_parent) else { return };
         let parent = if self.parents.contains_key(&optimistic) { Some(optimistic) } else { self.ready_parent() };
@@ -240,8 +240,8 @@ impl LeaderWindow {
         self.made.get(&before).map(|id| Block { slot: before, id: *id })
     }
 
-    /// Returns the lowest frozen parent that `ParentReady` named, so that we do not build on a block whose slot was
-    /// skipped too (parent_ready_tracker.rs: block_production_parent).
+    /// Returns the frozen `ParentReady` parent with the lowest slot. The slot of any higher one also has a skip
+    /// certificate, so we avoid building on it (agave's parent_ready_tracker.rs: block_production_parent).
     fn ready_parent(&self) -> Option<Block> {
         self.parents.iter().find_map(|(parent, is_frozen)| is_frozen.then_some(*parent))
     }

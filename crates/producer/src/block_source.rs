@@ -1,7 +1,7 @@
-//! Chooses who supplies the transactions for our blocks: BAM, else the block engine, else only our own queue.
+//! Chooses who supplies the transactions for our blocks: BAM, else Jito's block engine, else only our own queue.
 //!
-//! After a takeover the machine logs in to both services, so that the engine serves a leader window for which BAM
-//! refuses the login. The engine's session is closed while BAM's is ready. Each login passes a [`LoginGate`].
+//! BAM refuses logins shortly before a leader window. So after a takeover the machine also logs in to the block engine,
+//! and logs out of it once the BAM session is ready. A [`LoginGate`] decides when each login is allowed.
 
 use {
     crate::engine_login::{AcceptedWrite, LoginAction, LoginGate},
@@ -36,7 +36,7 @@ impl BlockSources {
         (self.is_configured[service as usize], self.is_ready[service as usize]) = (is_configured, false);
     }
 
-    /// Returns the next login or logout to perform, until there is none. The arguments are as in `LoginGate::poll`.
+    /// Returns the next login to or logout from BAM or the block engine. See `LoginGate::poll` for the arguments.
     pub fn poll(
         &mut self,
         now: MonoTime,
@@ -66,7 +66,7 @@ impl BlockSources {
         self.doubt_ownership(now);
     }
 
-    /// Notes a sign that another machine may have taken over, such as a pause of this process.
+    /// Blocks new logins until a vote store write proves that we still own the identity, as after a process pause.
     pub fn doubt_ownership(&mut self, now: MonoTime) {
         self.gates.iter_mut().for_each(|gate| gate.doubt(now));
     }
@@ -78,5 +78,5 @@ impl BlockSources {
 }
 
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
-/// The longest delay between BAM logins. BAM refuses them near a leader window, so the next gap must not be missed.
+/// The longest delay between BAM login attempts. It is short because BAM accepts them only between our leader windows.
 const BAM_RETRY_DELAY_MAX: Duration = Duration::from_secs(1);

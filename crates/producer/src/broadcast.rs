@@ -51,7 +51,7 @@ impl Coalescer {
         });
     }
 
-    /// Adds a serialized entry recorded at `tick_height`, which for a tick is its own. Full batches go to `out`.
+    /// Adds a serialized entry to the batch. `tick_height` is PoH's height after the entry. Full batches go to `out`.
     pub fn push(&mut self, now: MonoTime, entry: Vec<u8>, tick_height: u64, out: &mut Vec<Batch>) {
         let Some(block) = &mut self.block else { return };
         let bytes = entry.len() as u64;

@@ -1,9 +1,9 @@
 //! Decides when this machine may be logged in to a block engine or to a BAM node.
 //!
-//! An engine keeps one connection for an identity, and the newest login ends the one before. An owner that has lost the
-//! identity can stay unlocked for seconds, and would take the connection back from its successor. So a login needs a
-//! write to the store that has succeeded under the machine's term, and that was submitted after its last session ended.
-//! The successor claimed the identity before it logged in, so a fenced owner never gets such a write.
+//! An engine keeps only the newest connection of an identity. After a failover, the old machine may not know for
+//! seconds that it has lost the identity, and by reconnecting it would disconnect the new machine. So each login needs
+//! a successful vote store write that was sent after the previous session ended. The new machine claims the identity in
+//! the store before it logs in, so by then the store rejects the old machine's writes.
 
 use {
     std::time::Duration,
@@ -14,12 +14,12 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AcceptedWrite {
     pub term: Term,
-    /// When the vote store write was sent. Its reply may be late, so it proves we owned the identity only then.
+    /// When the vote store write was sent. Its success proves that we owned the identity then, not when the reply came.
     pub submitted_at: MonoTime,
 }
 
 impl AcceptedWrite {
-    /// Returns whether this vote store write is recent proof that we own the identity in `term`, after `doubted_at`.
+    /// Returns whether this write proves that we own the identity: it is from `term`, recent, and after `doubted_at`.
     pub fn proves(&self, term: Term, doubted_at: MonoTime, now: MonoTime) -> bool {
         self.term == term && self.submitted_at > doubted_at && now.since(self.submitted_at) <= WRITE_AGE_MAX
     }
@@ -28,9 +28,9 @@ impl AcceptedWrite {
 /// An action on the session with a block engine or BAM.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LoginAction {
-    /// Log in, and open the streams. `LoginGate::session_ended` reports the end.
+    /// Log in to the block engine or BAM, and open its gRPC streams. Call `LoginGate::session_ended` when they close.
     LogIn,
-    /// Close the streams, and forget the tokens.
+    /// Close the gRPC streams to the block engine or BAM, and discard the authentication tokens.
     LogOut,
 }
 
@@ -72,13 +72,14 @@ impl LoginGate {
         (self.doubted_at, self.retry_at) = (now, now + delay);
     }
 
-    /// Notes a sign that another machine may have taken over, such as a pause of this process.
+    /// Blocks new logins until a vote store write proves that we still own the identity, as after a process pause.
     pub fn doubt(&mut self, now: MonoTime) {
         self.doubted_at = now;
     }
 }
 
-/// The oldest vote store write that allows a login. One is made in every slot, and may take a few hundred ms.
+/// The age up to which a vote store write proves that we own the identity, and so allows a login. It leaves a margin,
+/// because the voting machine writes once per slot and a write may take a few hundred ms.
 const WRITE_AGE_MAX: Duration = Duration::from_secs(2);
 const RETRY_STEP: Duration = Duration::from_millis(250);
 const STEADY_AFTER: Duration = Duration::from_secs(30);

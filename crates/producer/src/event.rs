@@ -1,4 +1,4 @@
-//! The inputs and outputs of the leader state machine. Each consensus ignores the other's events.
+//! The inputs and outputs of the leader state machine. Under Alpenglow it ignores Tower BFT's events, and vice versa.
 
 use {
     crate::{
@@ -27,15 +27,15 @@ pub enum Event {
     BlockExists {
         slot: Slot,
     },
-    /// This slot's block could not be started or continued, because its claim, signing or the blockstore failed.
+    /// Block production failed in this slot, because reserving the slot, signing, or a blockstore write failed.
     Broken {
         slot: Slot,
     },
-    /// This node has taken over the identity and may produce blocks. Its earlier claims of leader slots are void.
+    /// This node has taken over the identity and may produce blocks. Leader slots must be reserved again.
     Allow,
     Halt(Halt),
-    /// The process was stopped or suspended. The cluster has moved on and another machine may have taken the identity,
-    /// so earlier slot claims are void.
+    /// The process was suspended and has resumed. Another machine may have taken over the identity meanwhile, so the
+    /// leader slots that we reserved in the vote store before the pause must not be used.
     Slept,
     /// Alpenglow: a leader window has a ready parent.
     ParentReady(ReadyParent),
@@ -94,8 +94,8 @@ pub enum Effect {
         slot: Slot,
         parent: Block,
     },
-    /// Stop producing this block, and close it with a last-in-slot batch. If another machine has produced the slot or
-    /// the process was paused, nothing more is signed.
+    /// Stop producing this block, and send last-in-slot shreds to mark its end. Those shreds are omitted if another
+    /// machine has produced the slot or this process was suspended.
     Abandon {
         slot: Slot,
         why: AbandonReason,

@@ -1,4 +1,4 @@
-//! The leader state machine. Each event goes to the shared production state first, then to the consensus's timing.
+//! The state machine that decides when to start and end our blocks, by the timing rules of Alpenglow or Tower BFT.
 
 use {
     crate::{Effect, Event, alpenglow, production_state::ProductionState, tower},

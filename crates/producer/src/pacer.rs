@@ -1,8 +1,8 @@
-//! Paces PoH by the clock, and records a block's transactions in it.
+//! Advances PoH in step with the clock, and records a block's transactions in PoH.
 //!
-//! The chain is at `start_height` at the time `at`, and one more tick is due every `tick_ns`. With `hashes_per_tick` it
-//! also runs before a block begins, and caches the ticks of skipped slots for that block. In low-power mode it idles
-//! until then, because each tick costs only one hash.
+//! PoH is at tick `start_height` at the time `at`, and one more tick is due every `tick_ns`. It hashes even before our
+//! block begins, because that block must contain the ticks of any skipped slots. In low-power mode it idles until the
+//! block begins, because a tick then costs only one hash and catching up is quick.
 
 use {
     crate::params::BlockParams,
@@ -22,7 +22,7 @@ pub struct PacedTick {
 pub enum Pace {
     /// More hashes are due than this poll allowed. Record any pending transactions and poll again.
     Behind,
-    /// No hash is due before this time, or with `None`, before the next reset or block.
+    /// No PoH hash is due before this time. `None` means that PoH idles until it is reset or a block begins.
     Wait(Option<MonoTime>),
     /// The block has reached its last tick.
     Ended,
@@ -65,8 +65,8 @@ impl Pacer {
         }
     }
 
-    /// Begins the block that ends at `max_tick_height`, and moves the cached ticks of skipped slots to `out`. `poll`
-    /// produces those that are still missing.
+    /// Begins the block that ends at `max_tick_height`. The ticks of the slots that it skips go to `out` if they are
+    /// already computed, and later calls of `poll` produce the rest.
     pub fn begin_block(&mut self, now: MonoTime, params: BlockParams, max_tick_height: u64, out: &mut Vec<PacedTick>) {
         if params.tick_ns() != self.params.tick_ns() {
             // The new slot length applies from now on, and does not change how many ticks are already due.
@@ -133,7 +133,7 @@ impl Pacer {
         Err(RecordError::SlotEnded)
     }
 
-    /// Returns how many more entries the block can record, if nothing else is hashed.
+    /// Returns how many more entries fit before the block's last tick, if every remaining PoH hash records one.
     pub fn room(&self) -> u64 {
         let Some(ticks) = self.block.and_then(|max| max.checked_sub(self.height + 1)) else { return 0 };
         let Some((per_tick, remaining)) = self.poh.hashes_per_tick().zip(self.poh.remaining_until_tick()) else {
@@ -142,7 +142,7 @@ impl Pacer {
         ticks.saturating_mul(per_tick - 1).saturating_add(remaining - 1)
     }
 
-    /// Returns a lower bound on the entries that the block can record after `poll`. Committed batches must still fit.
+    /// Returns the fewest entries that the block could still record after a `poll` with these arguments.
     pub fn room_after(&self, now: MonoTime, hashes_max: u64) -> u64 {
         match self.poh.hashes_per_tick() {
             Some(_) => self.room().saturating_sub(hashes_max),
@@ -200,7 +200,7 @@ impl Pacer {
         }
     }
 
-    /// Produces a tick. Only the tick's own hash may be left, unless PoH is in low-power mode.
+    /// Produces the next tick. Outside low-power mode, all but the last of the tick's hashes must be computed already.
     fn tick(&mut self, out: &mut Vec<PacedTick>) {
         let Some(entry) = self.poh.tick() else { return };
         self.height += 1;
@@ -235,7 +235,7 @@ impl Pacer {
     }
 }
 
-/// Maps 0 hashes per tick (unchecked by verifiers) and 1 (no room for transactions) to low-power mode, `None`.
+/// Returns `hashes_per_tick`, or `None` (low-power mode) for 0 and 1, which leave no hash to record transactions.
 fn usable(hashes_per_tick: Option<u64>) -> Option<u64> {
     hashes_per_tick.filter(|count| *count > 1)
 }

@@ -1,6 +1,6 @@
-//! The production state under both consensuses: the permission to lead, the claimed slots and the open block.
+//! The leader state that Alpenglow and Tower BFT share: the permission to lead, reserved slots and the open block.
 //!
-//! A slot is started only if the vote store has granted a claim for exactly that slot in this term (failover.md, 4).
+//! A slot starts only if the vote store has reserved it since this machine took over the identity (failover.md, 4).
 
 use {
     crate::{AbandonReason, Effect, Event, Halt},
@@ -87,7 +87,7 @@ impl ProductionState {
         self.claim_pending.is_some()
     }
 
-    /// Asks the vote store to reserve a leader slot, once. A pending request for another slot is then ignored.
+    /// Asks the vote store to reserve a leader slot, unless already asked. This replaces any other pending request.
     pub(crate) fn claim(&mut self, slot: Slot, out: &mut Vec<Effect>) {
         let is_asked = self.is_claimed(slot) || self.is_refused(slot) || self.claim_pending == Some(slot);
         if self.allowed && !is_asked && !self.has_passed(slot) {
@@ -101,13 +101,13 @@ impl ProductionState {
         out.push(Effect::Start { slot, parent });
     }
 
-    /// Starts a block on a parent that `ParentReady` has not named yet. It needs the slot's claim like any other block.
+    /// Starts a block on a parent that `ParentReady` has not named yet. The vote store must have reserved the slot.
     pub(crate) fn start_early(&mut self, slot: Slot, parent: Block, out: &mut Vec<Effect>) {
         self.use_claim(CurrentBlock { slot, parent: parent.slot, has_ended: false, optimistic_parent: Some(parent) });
         out.push(Effect::StartEarly { slot, parent });
     }
 
-    /// Fixes the parent of an optimistically started block. This happens once, so it has at most one UpdateParent.
+    /// Sets the final parent of a block started before `ParentReady`. It acts once, so UpdateParent is never repeated.
     pub(crate) fn settle_parent(&mut self, parent: Block, out: &mut Vec<Effect>) {
         let producing = self.producing.as_mut().expect("invariant: only a block in production has a parent to settle");
         let optimistic = producing.optimistic_parent.take().expect("invariant: a block's parent is settled once");

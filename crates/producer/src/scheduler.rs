@@ -7,11 +7,11 @@
 //!                 └──── complete: Retry, NextBlock ◄───┤
 //!                                Committed, Dropped ───┘
 //! ```
-//! A unit that meets a locked or full account is set aside in a group for that account. A scan looks only at the best
-//! unit of each group, so a contended account costs the same however many units wait for it. That best unit reserves
-//! its accounts against worse ones while it waits for a lock. A unit that only exceeds a limit reserves nothing.
-//! While a unit waits for a lock, worse ones are not lined up for the workers. They would take the worker that frees
-//! the lock, and the contended account, which pays best, would be idle for much of the block.
+//! A unit whose account is locked or at its cost limit waits in a group for that account. A scan checks only the
+//! highest-priority unit of each group, so its time does not grow with the number of waiting units. While that unit
+//! waits for a lock (but not for a limit), it reserves its accounts, and no lower-priority batch is queued behind the
+//! busy workers. Otherwise such a batch would occupy the worker that releases the lock, and the best-paying
+//! transactions would wait for much of the block.
 //!
 //! Bundles and BAM's batches are not ranked by price. Those that conflict run in arrival order (`order.rs`).
 
@@ -53,9 +53,9 @@ pub struct SchedulerConfig {
     /// The number of batches that execute at once. Further batches in flight wait for a worker, oldest first.
     pub workers: usize,
     pub batch_units_max: usize,
-    /// A batch costs at most this much, so that one worker does not hold much of the block while the others idle.
+    /// The most compute units in one batch, so that one worker does not execute much of the block while others idle.
     pub batch_cost_max: u64,
-    /// Jito's tip payment program. Only the leader's crank may name it, because any caller could take the tips.
+    /// Jito's tip payment program. Only the leader's own transaction may use it, as any caller could take the tips.
     pub tip_payment_program: Option<Pubkey>,
 }
 
@@ -91,7 +91,7 @@ pub struct Scheduler {
     messages: AHashMap<Hash, u64>,
     /// The id of the newest accepted transaction for each vote account and each durable nonce.
     rivals: AHashMap<(Pubkey, Hash), u64>,
-    /// The waiting transactions and bundles by their last valid block height. Those in flight are checked on return.
+    /// The last valid block height and id of each waiting transaction or bundle, so that expired ones can be dropped.
     expiries: BTreeSet<(u64, u64)>,
     locks: Locks,
     order: Order,
@@ -110,7 +110,7 @@ struct Entry {
     group: Option<Group>,
     is_waiting: bool,
     times_late: u8,
-    /// The dependency graph node of a bundle or BAM batch, once no earlier conflicting one is pending.
+    /// The dependency graph node of a bundle or BAM batch, or `None` while it waits for an earlier conflicting one.
     turn: Option<usize>,
 }
 
@@ -142,7 +142,7 @@ impl Scheduler {
         }
     }
 
-    /// Queues a transaction or bundle. `dropped` gets it if it is refused, or else those that it displaces.
+    /// Queues a transaction or bundle. Appends it to `dropped` if it is refused, and likewise any that it evicts.
     pub fn insert(&mut self, unit: Unit, dropped: &mut Vec<DroppedUnit>) {
         assert!(!self.units.contains_key(&unit.id), "a unit's id is not in use");
         let (id, rank) = (unit.id, Rank::of(&unit, self.arrivals));
@@ -161,7 +161,7 @@ impl Scheduler {
         }
     }
 
-    /// Drops the waiting transactions and bundles that no block of `height` or later accepts.
+    /// Drops the waiting transactions and bundles whose last valid block height is below `height`.
     pub fn expire(&mut self, height: u64, dropped: &mut Vec<DroppedUnit>) {
         self.block_height = height;
         while let Some((_, id)) = self.expiries.first().copied().filter(|(last_height, _)| *last_height < height) {
@@ -202,7 +202,7 @@ impl Scheduler {
         self.expire(height, dropped);
     }
 
-    /// Sets whether transactions and bundles that pay Jito tips must wait. They reserve no accounts meanwhile.
+    /// Pauses or resumes the scheduling of transactions and bundles that pay Jito tips. Paused ones block no others.
     pub fn hold_tips(&mut self, holds_tips: bool) {
         self.holds_tips = holds_tips;
     }
@@ -367,6 +367,6 @@ impl Scheduler {
     }
 }
 
-/// How often a transaction or bundle may overrun a block and be retried. After that, it must take longer than a slot.
+/// A transaction or bundle is dropped as too slow for a slot once this many blocks have ended while it was executing.
 const TIMES_LATE_MAX: u8 = 3;
 const IS_HELD: &str = "invariant: a unit that waits or is in flight is held";

@@ -8,12 +8,13 @@
 //!                                                                        Broken: a later slot on the same parent
 //! ```
 //!
-//! The leader starts the slot that time has reached, so a late one produces a later slot of its window (agave 4.4.0
-//! poh_recorder.rs: reached_leader_slot). The slot claim replaces agave's wait for a rooted vote.
+//! A leader starts the slot that PoH has reached, so if it is late it skips its first slots (agave 4.4.0
+//! poh_recorder.rs: reached_leader_slot). Instead of waiting for a rooted vote as agave does, it avoids duplicate
+//! blocks by reserving each slot in the vote store.
 //!
-//! After a missed or failed slot, time keeps counting from the same parent, because a lone leader gets no further
-//! reset. Once a range of leader slots has passed, `WantRun` asks for the next. If there is none, or a block could not
-//! hold the ticks of all skipped slots, time restarts at the parent.
+//! After a missed or failed slot, PoH keeps ticking on the same parent, because a cluster's only leader would get no
+//! new block to reset to. `WantRun` asks for our next leader slots once the current ones have passed. If there are
+//! none, or a block could not hold the ticks of all skipped slots, PoH restarts at the parent.
 
 use {
     crate::{AbandonReason, BlockParams, Effect, Event, production_state::ProductionState},
@@ -27,7 +28,7 @@ pub struct WindowConfig {
     pub claim_lead: Duration,
 }
 
-/// A PoH reset: the block to build on and our next leader slots. It may repeat a block with other leader slots.
+/// A PoH reset: the block to build on and our next leader slots. Two resets may differ only in the leader slots.
 #[derive(Clone, Debug)]
 pub struct Reset {
     pub parent: Slot,
@@ -56,8 +57,8 @@ pub(crate) struct Window {
     config: WindowConfig,
     anchor: Option<Anchor>,
     existing: BTreeSet<Slot>,
-    /// Our just finished block, and until when we wait for a reset to it instead of building on its parent again. That
-    /// reset never comes if the block was too late or another fork is heavier.
+    /// The slot of the block that we just finished, and until when we wait for fork choice to reset PoH to it. The wait
+    /// is limited because fork choice never picks the block if it was too late or another fork is heavier.
     settling: Option<(Slot, MonoTime)>,
     /// The `from` slot of the pending `Effect::WantRun`, which prevents a second request.
     wanted: Option<Slot>,
@@ -92,8 +93,8 @@ impl Window {
         }
     }
 
-    /// Handles one event. `has_ended` says that it has ended the block in production. A failed block does not reset
-    /// PoH, so time still counts from the same parent.
+    /// Updates the timing of our leader slots for one event. `has_ended` means that the event ended the block in
+    /// production. A failed block does not reset PoH, so ticks are still counted from the same parent.
     pub(crate) fn handle(
         &mut self,
         production: &mut ProductionState,
@@ -201,7 +202,7 @@ impl Window {
         }
     }
 
-    /// Waits up to one leader window for a reset to our finished block, and builds nothing on its parent meanwhile.
+    /// Pauses production for up to one leader window, so that fork choice can reset PoH to our just finished block.
     fn handle_finished(&mut self, production: &ProductionState, slot: Slot) {
         if let Some(anchor) = &self.anchor {
             let params = &anchor.reset.params;

@@ -19,7 +19,8 @@ use {
 
 #[doc(alias = "BlockIdRepairService")]
 pub struct BlockFetcher {
-    /// The cluster requires Merkle proofs of 6 nodes (`enforce_correct_proof_size`), so a root fixes each data shred.
+    /// Whether the feature `enforce_correct_proof_size` is active. Shreds then need Merkle proofs of exactly 6 nodes,
+    /// so a FEC set's Merkle root matches only one data shred at each index.
     pub enforces_proof_length: bool,
     rng: ChaChaRng,
     peers: Peers,
@@ -46,8 +47,9 @@ struct PartialBlock {
 }
 
 impl PartialBlock {
-    /// Returns whether to keep `shred`. Shreds with 6-node Merkle proofs displace all others in their FEC set, because
-    /// a leader can hide a second data shred for one index among the coding shreds, under a proof of another length.
+    /// Returns whether to keep `shred`. Once a FEC set has a shred with a regular 6-node Merkle proof, shreds with
+    /// other proof lengths are dropped. With those, a leader could prove two different data shreds for one index under
+    /// the same Merkle root, by hiding the second in the coding shreds' part of the tree.
     fn prefer_full_proofs(&mut self, shred: &Shred) -> bool {
         let set = shred.fec_set_index()..shred.fec_set_index() + DATA_SHREDS_PER_SET as u32;
         if shred.header().has_full_proof() {
@@ -120,7 +122,7 @@ impl BlockFetcher {
         self.asked.retain(|_, question| question.kind.slot() > root);
     }
 
-    /// Returns whether the packet has the nonce of one of this fetcher's requests. `RepairClient` handles all pings.
+    /// Returns whether the packet is a response to this fetcher, which it is if it has the nonce of a pending request.
     pub fn is_answer(&self, packet: &Packet) -> bool {
         split_nonce(&packet.bytes).is_some_and(|(_, nonce)| self.asked.contains_key(&nonce))
     }
@@ -170,7 +172,7 @@ impl BlockFetcher {
         self.next_pass = (!self.wanted.is_empty()).then(|| now + PASS_EVERY);
     }
 
-    /// Handles a packet that `is_answer`. `is_signed` verifies the leader's signature, which no block id covers.
+    /// Handles a repair response. `is_signed` must verify a shred's leader signature, which the block id omits.
     pub fn take_answer(&mut self, packet: Packet, is_signed: impl Fn(&Shred) -> bool, out: &mut Vec<Effect>) {
         let Some((answer, question)) =
             split_nonce(&packet.bytes).and_then(|(answer, nonce)| Some((answer, self.asked.remove(&nonce)?)))
@@ -253,12 +255,12 @@ impl BlockFetcher {
 }
 
 const PASS_EVERY: Duration = Duration::from_millis(10);
-/// The timeout of a request. agave's block_id_repair_service.rs also waits twice DELTA (250 ms).
+/// The timeout of a repair request by block id: twice Alpenglow's `DELTA`, as in agave's block_id_repair_service.rs.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 const ASKED_MAX: usize = 256;
 /// The number of blocks that are fetched at a time, lowest slots first.
 const AT_ONCE: usize = 2;
-/// The most pending blocks, each of which may hold 40 MB. The caller must ask again for further ones.
+/// The most blocks queued for fetching, as each may take 40 MB. Further requests are ignored and must be repeated.
 const WANTED_MAX: usize = 8;
 
 #[cfg(test)]

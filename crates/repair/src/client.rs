@@ -30,7 +30,7 @@ pub struct RepairClient {
     begun: BTreeMap<Slot, Vec<MonoTime>>,
     asked: PendingRequests,
     taken: RecentResponses,
-    /// The nonces whose responses are accepted, including those of requests that have been repeated since.
+    /// The sent repair requests by nonce. Timed-out ones stay here, so that a late response is still accepted.
     outstanding: OutstandingRequests,
     response_time: ResponseTime,
     window: Window,
@@ -133,7 +133,7 @@ impl RepairClient {
         }
     }
 
-    /// Updates the timeout, peer statistics and window for a response. Late ones count too, and correct the timeout.
+    /// Feeds a repair response, even a late one, into the round-trip estimate, peer statistics and congestion window.
     fn note_answer(&mut self, now: MonoTime, nonce: Nonce, question: &SentRequest) {
         let SentRequest { kind, peer, asked_at } = question;
         if asked_at.since(std::mem::replace(&mut self.last_response_at, now)) >= OUTAGE_MIN {
@@ -285,7 +285,7 @@ fn shred_at(slot: Slot, index: u32) -> RequestKind {
     RequestKind::WindowIndex { slot, shred_index: u64::from(index) }
 }
 
-/// The number of requests of each kind that this pass may still send.
+/// The number of repair requests of each kind that may still be sent in this scan of the incomplete slots.
 struct PassBudget {
     orphans: usize,
     unknown_last: usize,
@@ -293,20 +293,20 @@ struct PassBudget {
 }
 
 const FEC_SET: usize = 32;
-/// The most FEC sets in a block of 32,768 data shreds. It bounds the unverified shred index in a response.
+/// The most FEC sets in a block (32,768 data shreds). It limits what a forged shred index can make us allocate.
 const FEC_SETS_MAX: usize = 1_024;
-/// Under steady packet loss, a request is repeated this often before its timeout grows.
+/// How often a repair request to a responsive peer is retried before its timeout starts to double.
 const QUICK_RETRIES: u32 = 5;
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
-/// The time that Turbine gets to deliver a FEC set. It and the limits below are from repair_service.rs (MAX_ORPHANS,
-/// MAX_UNKNOWN_LAST_INDEX_REPAIRS). `Window` replaces agave's fixed limit of 512 shreds per pass.
+/// How long Turbine gets to deliver a FEC set before its missing shreds are repaired. This value, `ORPHANS_MAX` and
+/// `UNKNOWN_LAST_MAX` are from agave's repair_service.rs.
 const FEC_REPAIR_DELAY: Duration = Duration::from_millis(250);
 const EAGER_REPAIR_DELAY: Duration = Duration::from_millis(30);
 const ORPHANS_MAX: usize = 5;
 const UNKNOWN_LAST_MAX: usize = 10;
-/// The interval of request passes. agave polls its blockstore every millisecond, but we get the gaps as events.
+/// The interval at which the client scans the incomplete slots and sends repair requests.
 const PASS_EVERY: Duration = Duration::from_millis(10);
-/// The rate limit for our pongs. Each peer pings at most once in two seconds.
+/// The rate limit for our replies to repair servers' pings. An honest server pings us at most once in two seconds.
 const PONGS_PER_SECOND: u64 = 2000;
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub(crate) enum Loss {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RoundTrips {
     smoothed: Option<Duration>,
-    /// The shortest round trip in this period and in the one before. Older ones are forgotten, as routes change.
+    /// The peer's shortest round trip in the current and the previous 15 s. Older ones are forgotten, as routes change.
     shortest: [Duration; 2],
     period_ends: MonoTime,
 }
@@ -43,7 +43,7 @@ impl RoundTrips {
 
 const PERIOD: Duration = Duration::from_secs(15);
 const SMOOTHING: u32 = 16;
-/// The extra response time that is not taken for congestion, since a peer reads its blockstore and serves in batches.
+/// How far a peer's response time may rise without counting as congestion, to allow for its disk reads and batching.
 const JITTER: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub enum ClientEvent {
     Peers(Vec<RepairPeer>),
     /// The time of `RepairClient::next_deadline` has come.
     Timer {
-        /// The number of shreds that are queued for the blockstore. They count against the request window.
+        /// The number of shreds still queued for the blockstore. They count against the limit on requests in flight.
         unwritten: usize,
     },
 }
@@ -51,7 +51,7 @@ pub enum ServerEvent {
     Requests(Vec<Packet>),
     /// Stakes of the current epoch by node identity.
     Stakes(Arc<HashMap<Pubkey, u64>>),
-    /// Whether this node is the leader. Response bytes then count tenfold, to leave bandwidth for our block.
+    /// Whether this node is the leader. Repair then gets a tenth of its bandwidth, to leave room for our own block.
     Leading(bool),
 }
 
@@ -85,7 +85,7 @@ pub enum Effect {
         to: SocketAddr,
         bytes: Vec<u8>,
     },
-    /// A request that still has to be signed, which takes longer than everything else that the client does.
+    /// A repair request for the caller to sign and send. Signing is left to the caller because it is the slowest step.
     Request(Request),
     /// The payload of a data shred that we asked for. Its leader's signature is not checked here.
     Shred {
@@ -130,7 +130,7 @@ pub enum Reason {
     /// The requester's address has not answered a ping yet.
     UnverifiedAddress,
     UnexpectedPong,
-    /// The overall budget of requests, bytes or pongs is exhausted.
+    /// A rate limit shared by all peers is exhausted: that for requests, for response bytes or for pongs.
     Overload,
     /// The requester's address has exceeded its own rate limit.
     TooMany,

@@ -37,7 +37,7 @@ pub(crate) enum Match {
     Answer { slot: Slot, index: u32, to: SentRequest },
     /// No outstanding request has this nonce.
     Unknown,
-    /// The shred does not match the request. This spends the nonce, so a guesser gets one try.
+    /// The shred does not match the request. The nonce is used up, so an attacker who guessed it cannot try again.
     Wrong,
 }
 
@@ -79,7 +79,7 @@ impl OutstandingRequests {
     }
 }
 
-/// The lifetime of a nonce (outstanding_requests.rs:DEFAULT_REQUEST_EXPIRATION_MS). The capacity is agave's too.
+/// How long a repair request's nonce is accepted (`DEFAULT_REQUEST_EXPIRATION_MS` in agave's outstanding_requests.rs).
 const EXPIRE_AFTER: Duration = Duration::from_secs(60);
 const OUTSTANDING_MAX: usize = 16 * 1024;
 

@@ -82,9 +82,9 @@ impl Peers {
         usize::try_from(room).unwrap_or(usize::MAX)
     }
 
-    /// Draws a peer other than `me` that has `slot`, avoiding `last`, which did not respond. Returns `None` if there is
-    /// none or the drawn peer is at its rate limit. A redraw would shift the load to the leader, which has a low weight
-    /// because it serves little.
+    /// Picks a random repair peer that has `slot`, other than `me` and preferably other than `last`, the previous
+    /// choice. Returns `None` if there is none or the picked peer is at its rate limit. Picking again would shift the
+    /// load to the current leader, which is given a low weight because it serves few repairs.
     pub(crate) fn choose(
         &mut self,
         rng: &mut ChaChaRng,
@@ -136,7 +136,7 @@ impl Peers {
         self.state.get(peer).is_some_and(|state| !state.answers && state.missed >= DOUBLINGS_MAX)
     }
 
-    /// Returns true if the peer has responded within the last second and without queueing.
+    /// Returns whether the peer has responded within the last second, and its response times show no congestion.
     pub(crate) fn is_responsive(&self, peer: &Pubkey, now: MonoTime) -> bool {
         self.state.get(peer).is_some_and(|state| {
             let is_recent = state.answered_up_to.is_some_and(|at| now.since(at) < Duration::from_secs(1));
@@ -152,7 +152,7 @@ impl Peers {
         (state.answered_up_to >= Some(asked_at) || self.missed(peer)).then_some(loss)
     }
 
-    /// Counts a failed request. Returns whether the peer was responsive, so that the cause is loss or delay.
+    /// Counts a failed repair request against `peer`. Returns whether the peer was considered responsive until now.
     pub(crate) fn missed(&mut self, peer: &Pubkey) -> bool {
         let Some(state) = self.state.get_mut(peer) else { return false };
         let was_answering = state.answers;
@@ -161,7 +161,8 @@ impl Peers {
         was_answering
     }
 
-    /// Notes a ping. Returns true for the first one of an unresponsive peer, which has dropped our requests so far.
+    /// Records a ping from `peer`. Returns true if it is an unresponsive peer's first ping. That peer has dropped our
+    /// requests for lack of a pong, so they should be sent again.
     pub(crate) fn pinged(&mut self, peer: &Pubkey) -> bool {
         let Some(state) = self.state.get_mut(peer) else { return false };
         let is_first = !state.has_pinged && !state.answers;
@@ -187,7 +188,7 @@ const REQUESTS_PER_SECOND: u64 = 8_000;
 /// A peer is unresponsive after this many timeouts in a row, which is unlikely even if a third of packets are lost.
 const MISSED_MAX: u32 = 16;
 const SILENT_EVERY: Duration = Duration::from_millis(50);
-/// The interval of requests to a silent peer doubles this often, up to 0.8 s.
+/// How many times the interval between repair requests to an unresponsive peer doubles, which takes it to 0.8 s.
 const DOUBLINGS_MAX: u32 = 4;
 
 #[cfg(test)]

@@ -104,7 +104,8 @@ impl RecentResponses {
         self.newer.contains(kind) || self.older.contains(kind)
     }
 
-    /// Forgets older responses, but normally waits while many shreds (`unwritten`) are queued for the blockstore.
+    /// Forgets old repair responses. This is put off while many shreds are `unwritten`, because the blockstore still
+    /// reports those as missing and they would be requested again.
     pub(crate) fn forget_old(&mut self, now: MonoTime, unwritten: usize) {
         let is_old = now >= self.turn_at && unwritten < UNWRITTEN_FEW;
         if is_old || self.newer.len() >= TAKEN_MAX {

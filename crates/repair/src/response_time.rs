@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The smoothed response time. Nonces match even late responses to their request, so Karn's rule is not needed.
+/// The smoothed response time of repair requests. Unlike in TCP, retries are measured too, as each has its own nonce.
 #[derive(Default)]
 pub(crate) struct ResponseTime {
     measured: Option<Estimate>,
@@ -35,13 +35,13 @@ impl ResponseTime {
     }
 }
 
-/// The inverse weight of a new sample. RFC 6298 has 8 (and 4 for the deviation) with one sample per round trip. We take
-/// many, from near and far peers, so each counts less (RFC 7323, appendix G).
+/// Each response time enters the moving average with a weight of 1 over this. TCP uses 1/8 for one sample per round
+/// trip (RFC 6298). Repair takes many samples per round trip, so each must count less (RFC 7323, appendix G).
 const MEAN_WEIGHT: u32 = 32;
 const DEVIATION_WEIGHT: u32 = 16;
-/// The shortest timeout (repair_service.rs: REPAIR_REQUEST_TIMEOUT_MS).
+/// The shortest timeout of a repair request (`REPAIR_REQUEST_TIMEOUT_MS` in agave's repair_service.rs).
 const TIMEOUT_MIN: Duration = Duration::from_millis(150);
-/// The timeout before the first measurement, which exceeds any round trip on earth.
+/// The timeout of repair requests until a response time has been measured. It exceeds any round trip on earth.
 const TIMEOUT_INITIAL: Duration = Duration::from_millis(500);
 const TIMEOUT_MAX: Duration = Duration::from_secs(4);
 const DOUBLINGS_MAX: u32 = 3;

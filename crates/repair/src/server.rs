@@ -141,8 +141,9 @@ impl RepairServer {
         }
     }
 
-    /// Returns true if `from` is within its rate limit, or if we are not leader and over half the global limits are
-    /// unused. No signature is checked yet, so a spoofer can exhaust a peer's limit. That peer then asks other nodes.
+    /// Returns whether to serve a request from `from`. An address may exceed its own rate limit while we are not the
+    /// leader and the global limits are less than half used. This runs before the signature check, so spoofed packets
+    /// can use up a peer's limit, and that peer then has to repair from other nodes.
     fn may_ask(&mut self, now: MonoTime, from: SocketAddr) -> bool {
         let has_surplus =
             self.verifications.left(now) > REQUESTS_OF_ALL / 2 && self.bytes.left(now) > BYTES_PER_SECOND / 2;
@@ -282,7 +283,7 @@ const LEADING_COST: u64 = 10;
 const TIME_WINDOW_MS: u64 = 10 * 60 * 1000;
 const ANSWERED_MAX: usize = 1024;
 const VERIFIED_MAX: u64 = 2 * ANSWERED_MAX as u64;
-/// The most requests per second from all peers. It matches the bandwidth limit, and takes half a core.
+/// The most repair requests per second from all peers. Serving them uses all of `BYTES_PER_SECOND` and half a core.
 const REQUESTS_OF_ALL: u64 = 10_000;
 /// The requests per second that one address may send, however busy the server is. agave has no such quota.
 const REQUESTS_OF_ONE: u64 = 4_000;

@@ -9,9 +9,9 @@ use {
 };
 
 pub(crate) struct TreeCache {
-    /// Each cached tree with the time at which it was built. `None` means that the slot has no complete block.
+    /// Each slot's block id Merkle tree and when it was built. `None` means that the slot has no complete block.
     known: BTreeMap<Slot, (MonoTime, Option<BlockTree>)>,
-    /// The rate limit for building trees, because a peer could request one slot after another.
+    /// The rate limit for building Merkle trees. That is slow, and a peer could force it by requesting many slots.
     made: TokenBucket,
 }
 
@@ -22,7 +22,8 @@ impl Default for TreeCache {
 }
 
 impl TreeCache {
-    /// Returns the block's Merkle tree if the rate limit allows. It is cached briefly, as the block may be replaced.
+    /// Returns the Merkle tree of the slot's block id, and builds it if it is not cached and the rate limit allows.
+    /// Cache entries expire quickly, because another version of the block may replace ours.
     pub fn find(&mut self, now: MonoTime, slot: Slot, source: &mut dyn ShredSource) -> Option<&BlockTree> {
         self.known.retain(|_, (since, _)| now.since(*since) < KEPT_FOR);
         if !self.known.contains_key(&slot) {

@@ -1,6 +1,6 @@
-//! Limits how many shred requests may wait for a response at the same time.
+//! The repair client's congestion window, which limits how many shred requests may be in flight.
 //!
-//! The window widens while responses come, and halves under congestion (RFC 5681). Steady loss does not narrow it.
+//! As in TCP (RFC 5681), it grows while responses arrive and halves under congestion. Random loss does not shrink it.
 
 use crate::congestion::Loss;
 
@@ -8,7 +8,8 @@ pub(crate) struct Window {
     size: usize,
     /// Whether the request window is in slow start, where it doubles until the first congestion.
     is_starting: bool,
-    /// Whether queueing was ever seen. Until then heavy loss may be chance or a busy leader, so the window grows fast.
+    /// Whether rising response times have ever shown congestion. Until they do, the window regrows faster after heavy
+    /// packet loss, because that loss may have been chance or a busy leader.
     has_filled_a_queue: bool,
     round: Round,
 }
@@ -20,7 +21,7 @@ struct Round {
     lost: usize,
     /// The number of lost requests that are due to congestion.
     congested: usize,
-    /// Whether the limit on requests in flight has held back a request in this round.
+    /// Whether the congestion window has held back a repair request since its size was last evaluated.
     was_full: bool,
 }
 
@@ -72,10 +73,10 @@ impl Window {
 }
 
 const CONGESTED_PERCENT_MAX: usize = 16;
-/// The loss rate above which congestion is assumed even without queueing, since a rate limiter just drops packets. For
-/// comparison, a path that loses 25 % in each direction loses 44 % of the requests.
+/// The percentage of lost repair requests above which the window shrinks even if response times stay low, because a
+/// rate limiter drops packets without delaying any. A random loss of 25 % each way fails 44 %, and so stays below it.
 const LOST_PERCENT_MAX: usize = 55;
-/// The fewest requests after which the window is resized. With fewer, the loss rate would be mostly chance.
+/// The fewest repair requests between two resizes of the congestion window. Fewer would give a noisy loss rate.
 const ROUND_MIN: usize = 64;
 const SIZE_AT_FIRST: usize = 256;
 const SIZE_MIN: usize = 16;
@@ -86,7 +87,7 @@ const WIDER_BY: usize = 32;
 mod tests {
     use super::*;
 
-    /// Plays rounds in which `percent` of the requests are lost, and returns the window after each.
+    /// Simulates `rounds` rounds of repair requests with `percent` % loss, and returns the window's size after each.
     fn play(window: &mut Window, rounds: usize, percent: usize, loss: Loss) -> Vec<usize> {
         let mut round = || {
             window.filled();

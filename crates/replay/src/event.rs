@@ -1,13 +1,13 @@
 //! The inputs and outputs of the replay state machine.
 //!
-//! A slot's data is indexed by component (entry batch or marker), from 0. `upto` and `through` are exclusive ends.
+//! A block's components (entry batches and markers) are numbered from 0. `upto` and `through` are exclusive indexes.
 
 use tandem_types::{Hash, Slot};
 
 /// The limits of replay. They depend on the operator's machine, so there is no default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Config {
-    /// The most slots that execute at once. With only one, a slow fork would hold up the right one.
+    /// The most slots that are replayed at once. With only one, a slow block on a minority fork would delay all others.
     pub executing_max: usize,
     pub unrooted_max: usize,
     /// The greatest distance above the root at which a slot is accepted.
@@ -18,12 +18,12 @@ pub struct Config {
 pub enum Event {
     /// The blockstore has at least one shred of this slot, which names `parent`.
     Seen { slot: Slot, parent: Slot },
-    /// The slot has an UpdateParent marker that names `parent`. What was executed of it is discarded, and from now on
-    /// its components are counted from the marker.
+    /// The block has an UpdateParent marker that names `parent`. Replay discards what it has executed of the block, and
+    /// numbers the block's entry batches and markers anew from that marker.
     ParentUpdated { slot: Slot, parent: Slot },
-    /// The blockstore has all components before index `upto`. `complete` says that the slot has no more.
+    /// The blockstore has the slot's first `upto` entry batches and markers. With `complete`, that is the whole block.
     Ready { slot: Slot, upto: u32, complete: bool },
-    /// The reply to `Execute`: all components before index `through` were executed.
+    /// The reply to `Execute`: the slot's first `through` entry batches and markers have been executed.
     Executed { slot: Slot, through: u32 },
     /// The bank is frozen, in reply to `Finish` or because our own block is complete.
     Frozen { slot: Slot, hash: Hash },
@@ -31,8 +31,8 @@ pub enum Event {
     Failed { slot: Slot, reason: String },
     /// The blockstore has found the block invalid, regardless of its execution.
     Condemned { slot: Slot, reason: String },
-    /// Our producer makes this block: it is not replayed, and comes as `Frozen`. If the event comes again with
-    /// another parent, the producer has sent an UpdateParent marker.
+    /// This node is producing the block, so replay does not execute it and only waits for `Event::Frozen`. The event is
+    /// repeated with the new parent if our block switches parents with an UpdateParent marker.
     OwnBlock { slot: Slot, parent: Slot },
     /// This frozen block has become the root.
     Root(Slot),
@@ -44,7 +44,7 @@ pub enum Event {
     BuiltOn { slot: Slot, id: Hash },
     /// The cluster has agreed on another version of the slot, which this node has ready to swap in.
     Superseded { slot: Slot },
-    /// This dead block gets another try. The slot is forgotten, and must be reported again.
+    /// This dead block may be replayed again. Replay forgets the slot, so the caller must send `Seen` for it again.
     Revived { slot: Slot },
 }
 
@@ -55,8 +55,8 @@ pub enum Effect {
         slot: Slot,
         parent: Slot,
     },
-    /// Execute the components `from..upto`, which end the slot if `last` is set. Reply exactly once with `Executed` or
-    /// `Failed`, even if the slot is dropped meanwhile.
+    /// Execute the slot's entry batches and markers `from..upto`, which end the block if `last` is set. Reply exactly
+    /// once with `Executed` or `Failed`, even if the slot is dropped meanwhile.
     Execute {
         slot: Slot,
         from: u32,
@@ -71,7 +71,7 @@ pub enum Effect {
     Drop {
         slot: Slot,
     },
-    /// The slot begins again at its UpdateParent marker, on `parent`. This comes once for each marker.
+    /// Replay of the slot restarts at its UpdateParent marker, on top of `parent`. This is emitted once per marker.
     Restarted {
         slot: Slot,
         parent: Slot,
@@ -100,7 +100,7 @@ pub enum Effect {
         slot: Slot,
         parent: Slot,
     },
-    /// Report all slots of the blockstore again, because some were refused and there is room for them now.
+    /// Report all blockstore slots to replay again, because it ignored some for its limits and can now accept them.
     Rescan,
     Ignored {
         slot: Slot,

@@ -26,8 +26,8 @@ pub struct Replay {
     config: Config,
     tree: Tree,
     runnable: BTreeSet<Slot>,
-    /// The slots with a pending `Execute` or `Finish`. A dropped slot stays here until its reply arrives, because the
-    /// replies of two executions of one slot could not be distinguished.
+    /// The slots with a pending `Execute` or `Finish`. A dropped slot is not executed again until its reply arrives,
+    /// because the old reply could otherwise be mistaken for that of the new execution.
     busy: BTreeSet<Slot>,
     preferred: Option<Slot>,
     agreed: BTreeMap<Slot, Hash>,
@@ -77,7 +77,7 @@ impl Replay {
         self.tree.root
     }
 
-    /// Returns whether replay still expects our own block for the slot. It does not if it or its parent was replaced.
+    /// Returns whether replay is waiting for our own block in `slot`. Replacing the slot or its parent ends that wait.
     pub fn is_producing(&self, slot: Slot) -> bool {
         self.tree.get(slot).is_some_and(|node| node.state == State::Producing)
     }
@@ -92,7 +92,7 @@ impl Replay {
         self.tree.get(slot).is_some_and(|node| matches!(node.state, State::Dead(_)))
     }
 
-    /// Returns how often the slot was dumped, to fetch the version that the cluster has confirmed.
+    /// Returns how often our version of the slot was dumped because the cluster had confirmed another version.
     pub fn times_dumped(&self, slot: Slot) -> u32 {
         self.dumps.get(&slot).copied().unwrap_or(0)
     }
@@ -287,7 +287,7 @@ impl Replay {
         }
     }
 
-    /// Returns whether a reply belongs to a request from before the slot was dropped, and then frees the slot.
+    /// Returns whether an execution result is for a bank that was dropped since. If so, the slot may be executed again.
     fn is_stale_answer(&mut self, slot: Slot) -> bool {
         if self.awaits_answer(slot) || !self.busy.remove(&slot) {
             return false;
@@ -331,7 +331,7 @@ impl Replay {
         }
     }
 
-    /// Updates whether the slot is in `runnable`.
+    /// Adds the slot to `runnable` if replay can execute or finish it now, and removes it otherwise.
     fn refresh(&mut self, slot: Slot) {
         let runs = self.tree.get(slot).is_some_and(|node| {
             !self.busy.contains(&slot)

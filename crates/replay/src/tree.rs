@@ -12,7 +12,7 @@ pub(crate) struct Node {
     pub available: u32,
     pub complete: bool,
     pub executed: u32,
-    /// Whether the blockstore has reported an UpdateParent marker, from which the component counts start.
+    /// Whether the block has an UpdateParent marker. If so, `available` and `executed` count from that marker.
     pub has_update_parent: bool,
 }
 

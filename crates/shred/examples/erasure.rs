@@ -1,4 +1,4 @@
-//! Measures Reed-Solomon encoding and recovery of one FEC set, beside the library that agave uses.
+//! Compares the speed of our Reed-Solomon encoding and recovery of one FEC set with that of the library agave uses.
 //!
 //! Usage: `cargo run --ignore-rust-version --release -p tandem-shred --example erasure`
 

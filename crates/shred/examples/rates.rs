@@ -77,8 +77,8 @@ fn main() {
     });
 }
 
-/// Prints the CPU time that the checks of SIMD-0504 take for one set and for a full block, beside that of shredding
-/// and of recovery. `set` holds 32 data shreds, then 32 coding shreds.
+/// Prints the CPU time of SIMD-0504's checks per FEC set and per full block, and for comparison that of shredding and
+/// of recovery. `set` holds 32 data shreds, then 32 coding shreds.
 fn compare_strict_checks(set: &[Shred], shred_one_set: impl Fn()) {
     let half = &set[16..48];
     let cases: [(&str, &dyn Fn()); 4] = [

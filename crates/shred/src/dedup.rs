@@ -6,8 +6,8 @@ use {
     tandem_types::Hash,
 };
 
-/// A filter that passes up to two versions of each shred id, which is enough to reveal a duplicate block. It keeps two
-/// generations, and drops the older one when the newer is full.
+/// A retransmit filter that passes up to two versions of each shred, so that other nodes can detect a duplicate block.
+/// To bound its memory, it forgets the older half of its entries when it is full.
 #[derive(Debug)]
 #[doc(alias = "ShredDeduper")]
 pub struct Deduper {
@@ -16,7 +16,7 @@ pub struct Deduper {
     half: usize,
 }
 
-/// The versions seen of one shred id. They are compared by Merkle root, which ignores the retransmitter.
+/// The versions seen of one shred id. Comparing Merkle roots keeps a retransmitter's signature from making a new one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SeenVersions {
     One(Hash),

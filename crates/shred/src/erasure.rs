@@ -65,7 +65,7 @@ fn interpolate(shards: &mut [(&mut [u8], bool)], known: &[usize], end: usize) {
     }
 }
 
-/// 32 erasure shards, padded to whole SIMD blocks because the Reed-Solomon library multiplies a remainder bytewise.
+/// 32 erasure shards, each padded to a multiple of the SIMD width so that no tail is multiplied slowly byte by byte.
 struct Rows {
     bytes: Vec<u8>,
     length: usize,
@@ -150,7 +150,7 @@ fn factors() -> &'static [[u8; SHREDS_PER_SET]; LEVELS] {
     FACTORS.get_or_init(|| array::from_fn(of_level))
 }
 
-/// The most missing coding shards that are interpolated. For more, the FFT is cheaper.
+/// The most missing coding shards that are recovered one by one. For more, re-encoding all 32 by FFT is faster.
 const INTERPOLATED_CODE_MAX: usize = 16;
 const LEVELS: usize = HALF.ilog2() as usize;
 const BLOCK_BYTES: usize = 256;
@@ -168,7 +168,7 @@ mod tests {
         shards.iter_mut().map(Vec::as_mut_slice).zip(is_present.iter().copied()).collect()
     }
 
-    /// Uses random shards that are no Reed-Solomon codeword. A leader may sign those, and all clients must agree.
+    /// Recovery must match agave's even if the coding shards do not fit the data, as a leader may sign such shreds.
     #[test]
     fn encoding_and_recovery_give_the_bytes_of_agaves_library() {
         let (library, mut rng) = (ReedSolomon::new(32, 32).unwrap(), ChaCha8Rng::seed_from_u64(58));

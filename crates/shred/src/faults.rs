@@ -1,5 +1,4 @@
-//! FEC sets that a leader has signed although they break a rule of SIMD-0504. Only tests use them, those of the ledger
-//! and of the node too.
+//! Builds correctly signed FEC sets that break a rule of SIMD-0504, for the tests of this and other crates.
 
 use {
     crate::{
@@ -24,7 +23,7 @@ pub enum Fault {
     Version(usize),
     /// The shred at this position in the FEC set has the indices of the next FEC set.
     SetIndex(usize),
-    /// The shred at this position differs from its FEC set in whether it is resigned. It must carry no entry bytes.
+    /// The `resigned` flag of the shred at this position in the FEC set is flipped. That shred must hold no entry data.
     Variant(usize),
     /// The shred at this position in the FEC set has another chained Merkle root.
     ChainedRoot(usize),
@@ -39,8 +38,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// One fault for each rule of SIMD-0504, and for each kind of shred that it covers. The FEC set must have at least
-    /// two entry bytes, three empty data shreds, and a parent that is at least two slots before its own.
+    /// One fault for each rule of SIMD-0504 and each shred kind. To apply all of them, a FEC set needs at least two
+    /// bytes of entry data and three empty data shreds, and its slot must be at least two above its parent.
     pub const ALL: [Self; 16] = [
         Self::Parity(32),
         Self::Parity(63),

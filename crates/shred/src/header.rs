@@ -245,7 +245,7 @@ impl Body {
 pub(crate) const REFERENCE_TICK_MAX: u8 = 0b0011_1111;
 /// The flag on the last data shred of a batch.
 pub(crate) const FLAG_DATA_COMPLETE: u8 = 0b0100_0000;
-/// The flags on the last data shred of a slot. They include data-complete, and the upper bit alone is invalid.
+/// The two flag bits of a slot's last data shred: last-in-slot and data-complete. Last-in-slot alone is invalid.
 pub(crate) const FLAGS_LAST: u8 = 0b1100_0000;
 const FLAG_LAST_ALONE: u8 = 0b1000_0000;
 

@@ -21,7 +21,7 @@ pub const DATA_PAYLOAD_BYTES: usize = 1203;
 /// The size of a coding shred, which leaves four bytes of a packet for a repair nonce.
 pub const CODE_PAYLOAD_BYTES: usize = 1228;
 
-/// The entry bytes that a full FEC set carries. A slot's last set is resigned, and carries fewer.
+/// The entry bytes in a full FEC set. A slot's last set holds fewer, to leave room for retransmitter signatures.
 pub const SET_DATA_BYTES: usize = DATA_SHREDS_PER_SET * Layout::data(false).capacity();
 pub const SET_DATA_BYTES_LAST: usize = DATA_SHREDS_PER_SET * Layout::data(true).capacity();
 
@@ -51,8 +51,8 @@ pub(crate) const AT_POSITION: usize = 87;
 #[doc(alias = "ShredVariant")]
 pub(crate) struct Layout {
     pub kind: ShredKind,
-    /// The number of Merkle proof nodes. Honest leaders use 6, which recovery requires. Before SIMD-0317 agave accepts
-    /// any length if the root is signed, so we must too.
+    /// The number of Merkle proof nodes. Honest leaders use 6, which erasure recovery requires. Until SIMD-0317 is
+    /// active, agave accepts a proof of any length that leads to the signed root, so we must too.
     pub proof_len: u8,
     /// Whether the shred ends with a retransmitter's signature. That is usual, not required, in a slot's last FEC set.
     pub resigned: bool,

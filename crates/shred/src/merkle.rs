@@ -9,8 +9,8 @@ use {
 /// A hash in the Merkle tree. Parents and proofs use its first 20 bytes, and only the root is used in full.
 pub(crate) type Node = [u8; 32];
 
-/// Hashes a leaf up to its chained root. Only that last field depends on the previous FEC set, so several sets can be
-/// hashed this far in parallel.
+/// Starts a shred's Merkle leaf hash, over all fields before the chained Merkle root. Only the chained root depends on
+/// the previous FEC set, so several sets can be hashed this far in parallel.
 pub(crate) fn start_leaf(payload: &[u8], chained_root_at: usize) -> Sha256 {
     Sha256::new().chain_update(LEAF_PREFIX).chain_update(&payload[SIGNATURE_BYTES..chained_root_at])
 }

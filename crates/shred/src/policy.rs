@@ -34,7 +34,7 @@ pub struct SlotRules {
     pub code_shreds_max: u32,
     /// Whether Merkle proofs must have 6 nodes (SIMD-0317, `enforce_correct_proof_size`).
     pub enforce_proof_length: bool,
-    /// A coding shred's position must match its index, and each FEC set must pass `check_and_recover` (SIMD-0504).
+    /// Whether SIMD-0504 applies: coding shred positions must match indexes, and FEC sets pass `check_and_recover`.
     pub strict: bool,
 }
 
@@ -54,7 +54,7 @@ pub struct Policy {
     pub root: Slot,
     pub max_slot: Slot,
     pub shred_version: u16,
-    /// Each set of rules with its first slot, ascending. Earlier slots use the most permissive rules.
+    /// The feature-gated shred rules by the first slot that they cover, ascending. Earlier slots get the laxest rules.
     pub rules: Vec<(Slot, SlotRules)>,
 }
 

@@ -33,9 +33,9 @@ pub enum RecoverError {
     Invalid(#[from] Violation),
 }
 
-/// Returns the shreds that `present` lacks of its FEC set, data before coding, each in index order.
+/// Recovers the shreds of a FEC set that are not in `present`: data shreds, then coding shreds, in index order.
 ///
-/// `present` must be verified. Its signature is valid for the recovered shreds, as the rebuilt root must be equal.
+/// `present` must be verified. Recovered shreds reuse its signature, so recovery fails if their Merkle root differs.
 pub fn recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> {
     let set = FecSet::of(present)?;
     let mut payloads = vec![0; SET_BYTES];

@@ -41,7 +41,7 @@ impl Shred {
         Self::parse(Bytes::copy_from_slice(packet))
     }
 
-    /// Returns the Merkle root of the 64-shred FEC set in which `packet` is data shred `index`, ignoring its headers.
+    /// Computes the Merkle root of a packet that may have invalid headers, assuming that it is data shred `index`.
     pub fn root_of_unparsed(packet: &[u8], index: u32) -> Option<Hash> {
         let layout = Layout::from_variant(*packet.get(AT_VARIANT)?).filter(|layout| layout.proof_len == PROOF_LEN)?;
         let payload = packet.get(..layout.payload_bytes())?;

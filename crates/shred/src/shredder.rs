@@ -132,7 +132,7 @@ impl Shredder {
         self.make(sign, cursor, &encode_entries(entries)?, last_in_slot)
     }
 
-    /// Builds a FEC set as far as it does not depend on the previous set's Merkle root.
+    /// Builds the parts of a FEC set that do not depend on the previous set's Merkle root.
     fn prepare(&self, cursor: Cursor, number: u32, plan: &Plan) -> UnsignedSet {
         let fec_set_index = cursor.next_index + number * SET;
         let common = |layout, index, body| ShredHeader {
@@ -182,8 +182,9 @@ struct Plan<'a> {
     end_flags: u8,
 }
 
-/// Splits a batch into FEC sets, of which only the last is padded. A slot always ends with a resigned set, which holds
-/// less. A remainder that fits only a plain set takes two resigned ones (agave 4.4.0's `make_shreds_from_data`).
+/// Splits an entry batch into FEC sets like agave 4.4.0's `make_shreds_from_data`, padding only the last. A slot's last
+/// set must be resigned, and its retransmitter signatures leave less room for data. So if the slot's remaining bytes
+/// would fit an ordinary set but not a resigned one, they go into two resigned sets.
 fn plan(batch: &[u8], last_in_slot: bool) -> Vec<Plan<'_>> {
     let (last_bytes, end_flags) =
         if last_in_slot { (SET_DATA_BYTES_LAST, FLAGS_LAST) } else { (SET_DATA_BYTES, FLAG_DATA_COMPLETE) };

@@ -1,7 +1,7 @@
 //! The rules of SIMD-0504 for a whole FEC set (agave ledger/src/shred/merkle.rs: check_fec_set, v4.5.0-alpha.4).
 //!
-//! A set is valid if its signed Merkle root is the one that its 32 data shreds imply. That is a property of the root,
-//! so every validator comes to the same verdict, whichever 32 of the 64 shreds it has received.
+//! A set is valid if re-encoding its 32 data shreds reproduces the signed Merkle root. The root commits to all 64
+//! shreds, so every validator gets the same result, whichever 32 of them it has received.
 
 #[cfg(test)]
 mod tests;
@@ -79,7 +79,7 @@ pub fn check_and_recover(present: &[Shred]) -> Result<Vec<Shred>, RecoverError> 
     Ok(recovered)
 }
 
-/// Checks the fields that all 64 shreds must have in common, and those that follow from them.
+/// Checks that the headers of `shred` are consistent with those of `first`, another shred of the same FEC set.
 fn check_common_fields(first: &Shred, shred: &Shred) -> Result<(), Violation> {
     let rules = [
         (shred.slot() == first.slot(), Violation::Slot),
@@ -109,10 +109,10 @@ fn check_data_shreds(data: &[&Shred]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Encodes the coding shreds from the 32 data shreds, and checks that the signed Merkle root covers exactly those.
+/// Re-encodes the coding shreds from the 32 data shreds, and checks that they match the signed Merkle root.
 ///
-/// The data shreds are not hashed again. Each has proved its place in the left half of the tree, and the last node of
-/// each proof is the root of the right half, which holds the coding shreds.
+/// Only the coding shreds need hashing. They form the right half of the Merkle tree, and the expected root of that half
+/// is the last node of every data shred's already verified proof.
 fn check_coding_subtree(data: &[Shred]) -> Result<(), Violation> {
     let first = &data[0];
     let (data_layout, layout) = (first.header().layout, Layout::code(first.resigned()));

@@ -1,4 +1,4 @@
-//! A leader for the tests of this crate.
+//! Test helpers that make shreds signed with a fixed leader keypair.
 
 use {
     crate::shredder::{Cursor, ShredBatch, Shredder},

@@ -6,7 +6,7 @@ use {
     tandem_types::{Hash, Pubkey, Signature},
 };
 
-/// The verified signatures over Merkle roots, in two generations. When the newer is full, it replaces the older.
+/// A cache of verified leader signatures over FEC sets' Merkle roots. When it is full, it drops its older half.
 #[derive(Debug)]
 pub struct VerifiedRoots {
     newer: HashSet<(Signature, Pubkey, Hash)>,
@@ -27,7 +27,7 @@ impl VerifiedRoots {
         self.newer.contains(&key) || self.older.contains(&key)
     }
 
-    /// Caches the shred's signature, which the caller must have verified. Only leaders can thus fill the cache.
+    /// Caches the shred's leader signature as valid. The caller must have verified it.
     pub fn remember(&mut self, shred: &Shred, leader: &Pubkey) {
         if self.newer.len() >= self.half {
             self.older = std::mem::take(&mut self.newer);

@@ -25,7 +25,7 @@ pub fn shred_version(genesis_hash: &Hash, hard_forks: &[(Slot, u64)]) -> u16 {
 mod tests {
     use super::*;
 
-    /// The expected values come from agave's tests.
+    /// `shred_version` returns the same shred versions as agave's tests expect.
     #[test]
     fn published_values() {
         let mut bytes = [0; 32];

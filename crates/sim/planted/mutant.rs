@@ -1,7 +1,7 @@
-//! Selects the planted bug. Only the scratch build of `cargo xtask sim --mutants` has this file, in `tandem-types`.
+//! Enables one deliberate ("planted") bug, to check that the simulator or a test detects it. `cargo xtask sim
+//! --mutants` adds this file to a temporary copy of `tandem-types`, so no normal build contains it.
 //!
-//! The choice is thread-local, because the state machines take no setting for it and each thread runs one simulation. A
-//! test that should fail with a bug selects it through an environment variable.
+//! The choice is thread-local, because each thread runs one simulation. Tests choose through an environment variable.
 
 use std::{cell::Cell, sync::OnceLock};
 
@@ -15,13 +15,13 @@ fn by_environment() -> &'static str {
     NAME.get_or_init(|| std::env::var("PLANTED").unwrap_or_default())
 }
 
-/// Plants the bug of this name for this thread, and no other; an empty name plants none.
+/// Enables only the deliberate bug with this name on this thread. An empty name disables all of them.
 pub fn plant(name: &'static str) {
     PLANTED.set(name);
     REACHED.set(0);
 }
 
-/// Returns whether the bug with this name is planted, and counts the hit if so.
+/// Returns whether the deliberate bug with this name is enabled, and if so counts that its code was reached.
 pub fn mutant(name: &str) -> bool {
     let planted = PLANTED.get() == name;
     if planted {
@@ -30,7 +30,7 @@ pub fn mutant(name: &str) -> bool {
     planted
 }
 
-/// Returns how often the planted bug's code was reached since it was planted.
+/// Returns how often the code of the enabled deliberate bug was reached since `plant`.
 pub fn reached() -> u64 {
     REACHED.get()
 }

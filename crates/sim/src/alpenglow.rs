@@ -1,9 +1,9 @@
-//! Simulates the Alpenglow cluster around the pair: four other validators that run the real Votor (`crates/votor`),
-//! never crash and never lose records. A twin with the pair's keys and its own vote history may join for a while.
-//! `leaders.rs` makes their blocks, `votes.rs` runs the pair's Votor, and `vote_oracle.rs` checks the pair's votes.
+//! Simulates the Alpenglow cluster around our failover pair: four other validators that run the real Votor, and never
+//! crash or lose their vote history. A "twin", a rogue validator with our keys, may join for a while. `leaders.rs`
+//! makes their blocks, `votes.rs` runs the pair's Votor, and `vote_oracle.rs` checks the pair's votes.
 //!
-//! BLS signing would dominate the run time, and nothing is forged here. So the pair needs its BLS keys but leaves its
-//! signatures blank, all votes that it receives share one signature, and the other validators use none.
+//! Votes have blank or placeholder signatures, because BLS signing would dominate the run time and nothing is forged
+//! here. Our machines still need their BLS keys in order to vote.
 
 mod leaders;
 mod losses;
@@ -63,7 +63,7 @@ static SIGNATURE: LazyLock<AggregateSignature> = LazyLock::new(|| {
     AggregateSignature::of_verified(signature).expect("invariant: what was signed here is a signature")
 });
 
-/// The rank of our vote account. The other validators follow, as in `chain::account`.
+/// Our validator's rank, which is its index in certificate bitmaps. The other validators have ranks 1 and up.
 const OWN_RANK: usize = 0;
 /// The index in `Cluster::others` of the twin, a rogue validator that uses our keys.
 const TWIN: usize = OTHERS;
@@ -86,7 +86,7 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the block of `slot` rewards a vote of ours, or `None` if it is too early to reward any.
+    /// Returns whether we voted in the earlier slot that the block of `slot` rewards, or `None` if it rewards no slot.
     pub fn rewards_own_vote(&self, slot: Slot) -> Option<bool> {
         (slot > NUM_SLOTS_FOR_REWARD).then(|| self.own_voted.contains(&(slot - NUM_SLOTS_FOR_REWARD)))
     }
@@ -144,7 +144,7 @@ impl ConsensusMessage {
 }
 
 impl World {
-    /// Lets a node that receives no blocks ask for newer ones (`stages/repair/plan.rs` in `crates/node`).
+    /// Simulates repair for a node that has heard nothing for a second, by sending it the cluster's newest block.
     pub fn ask_for_more(&mut self, node: usize) {
         let Some(cluster) = &self.alpenglow else { return };
         let newest = cluster.others.iter().filter_map(|other| other.blocks.last()).max().copied();
@@ -167,7 +167,7 @@ impl World {
         (0..OTHERS).for_each(|other| self.after(0, WorldEvent::Peer { other, news: PeerEvent::Timer }));
     }
 
-    /// Starts a twin with the identity's keys and its own vote history. Returns false under Tower BFT.
+    /// Starts a twin, a rogue validator with our keys and a separate vote history. Returns false under Tower BFT.
     pub(super) fn begin_alpenglow_twin(&mut self) -> bool {
         let Some(cluster) = &mut self.alpenglow else { return false };
         cluster.others.push(PeerVoter::new(&self.chain, self.chain.tip(), MonoTime(self.now)));
@@ -255,7 +255,8 @@ impl World {
         }
     }
 
-    /// Reports conflicting votes of `rank`. Ours are excused if a rogue validator has our keys or records were lost.
+    /// Reports a violation because validator `rank` cast conflicting votes. Our validator is excused if its vote
+    /// history was lost or a rogue validator has its keys, as it cannot know all its earlier votes then.
     fn contradicted(&mut self, rank: usize, what: &str) {
         if rank != OWN_RANK || !self.oracle.has_lost_history() && !self.profile.twin {
             self.oracle.violate("I1", format!("{what} of voter {rank}"));
@@ -295,7 +296,7 @@ impl World {
         }
     }
 
-    /// Sends a message to one of our nodes, unless it is cut off. A lost one is resent only in a standstill.
+    /// Sends a vote or certificate to one of our nodes, unless it is cut off. While faults are injected, 3 % are lost.
     fn send_node(&mut self, node: usize, heard: ConsensusMessage) {
         if self.hosts[node].cluster_cut || self.healed_at.is_none() && self.rng.permille(30) {
             return;

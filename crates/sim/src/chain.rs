@@ -1,9 +1,9 @@
-//! A small model of the cluster: blocks, forks, other voters, and whether our votes land. It drives tower decisions,
-//! and does not prove consensus.
+//! A small model of the cluster: blocks, forks, other voters, and whether our votes land. It only gives our validator
+//! realistic forks to vote on, and is not meant to test the consensus protocol itself.
 //!
 //! ```text
 //!   40 (root) -- 41 -- 42 -- 44 -- 45 -- ...     main
-//!                        \-- 43 -- 46            side, and sometimes the two change places
+//!                        \-- 43 -- 46            side, which sometimes becomes the main fork
 //! ```
 
 use {
@@ -21,7 +21,7 @@ pub const ROOT_SLOT: Slot = 40;
 const STAKES: [u64; OTHERS] = [240, 235, 235, 230];
 pub const OTHERS: usize = 4;
 const OTHERS_STAKE: u64 = STAKES[0] + STAKES[1] + STAKES[2] + STAKES[3];
-/// How many of a voter's newest votes may still be on their way into a block.
+/// The number of each simulated validator's latest votes that are kept, so that they can still land in a block.
 const SNAPSHOTS: usize = 8;
 const FORK_SLOTS_MAX: Slot = 5;
 
@@ -44,12 +44,12 @@ pub struct Chain {
     others: Vec<PeerVoter>,
     main: usize,
     side: Option<usize>,
-    /// The slot at which the side fork began. No fork lives long enough to lock a voter out permanently.
+    /// The slot at which the minority fork began. It ends after `FORK_SLOTS_MAX` slots, to keep lockouts on it short.
     side_since: Slot,
     /// Votes of ours that reached the cluster.
     own_tower_votes: Vec<(BlockKey, Arc<TowerState>)>,
-    /// Whether the other validators ignore their lockouts to follow the main fork. This stresses our lockouts, because
-    /// a switch proof then exists long before they expire.
+    /// Whether the other validators ignore their lockouts to follow the main fork. We then get a switch proof long
+    /// before our own lockouts expire, which tests that we still respect them.
     ignores_lockouts: bool,
     own_stake: u64,
     first: Slot,
@@ -340,7 +340,7 @@ impl Chain {
         }
     }
 
-    /// Returns whether the fork of `tip` has a block at `slot`. Every slot up to the first block counts as having one.
+    /// Returns whether the fork of `tip` has a block at `slot`. It is true for all slots up to the simulation's first.
     pub fn slot_on_fork(&self, slot: Slot, tip: usize) -> bool {
         slot <= self.first || self.at(slot, tip).is_some()
     }

@@ -36,7 +36,7 @@ impl World {
         votes.map(|(slot, count)| slot.saturating_add(1 << count)).max().unwrap_or(0)
     }
 
-    /// Notes whether a vote could be signed. An owner that repeatedly cannot sign must release the identity.
+    /// Counts a node's failures to sign a vote. After too many in a row, checks that it gives up the identity.
     pub fn vote_signed(&mut self, node: usize, signed: bool) {
         let Some(process) = self.process(node) else { return };
         process.seen.unsigned = if signed { 0 } else { process.seen.unsigned + 1 };
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// Checks that each process locked its keys before it released the identity in the vote store.
+    /// Checks that each process disabled signing before it released the identity in the vote store.
     pub fn check_released(&mut self) {
         for instance in std::mem::take(&mut self.oracle.let_go) {
             let unlocked = self
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// Checks that another process's vote for `slot` is in the vote store by now, or that the node has stepped down.
+    /// Checks that a node has stepped down if another process voted as us in `slot` without using the vote store.
     pub fn check_behind(&mut self, node: usize, term: Term, slot: Slot) {
         if self.oracle.last_stored() < Some(slot) {
             let since = self.now.saturating_sub(JUDGED_WITHIN);
@@ -166,7 +166,7 @@ impl World {
         status.is_halted && self.unattended.as_ref().is_some_and(|run| self.now < run.halted_until + SECOND)
     }
 
-    /// Checks that a node signs or gives up within 30 s of claiming the identity, not counting safety waits.
+    /// Checks that a node that claimed the identity soon votes or releases it, unless it must wait to vote safely.
     pub fn check_signs_in_time(&mut self, node: usize) {
         let (now, hold) = (self.now, self.hosts[node].spec.config.chain_tower_hold_slots);
         let Some(process) = self.process(node) else { return };
@@ -193,7 +193,7 @@ impl World {
         }
     }
 
-    /// Checks that `failover plan` on a standby soon reports a quarantined vote store, which would block a takeover.
+    /// Checks that `failover plan` soon reports it when a standby distrusts the vote store and so cannot take over.
     pub fn check_reported(&mut self, node: usize) {
         let now = self.now;
         let host = &mut self.hosts[node];
@@ -214,7 +214,8 @@ impl World {
         }
     }
 
-    /// Checks that a node unlocks its keys only after it claimed `term` and adopted all votes that it has seen (I6).
+    /// Checks that a node starts signing only after it has claimed the identity in `term`, and has loaded a vote
+    /// history that covers every vote of ours that it has seen (guarantee I6 in docs/failover.md).
     pub fn check_unlock(&mut self, node: usize, term: Term) {
         let Some(process) = self.hosts[node].process.as_ref() else { return };
         let (seen, adopted_vote) = (process.seen, process.role.adopted_vote());
@@ -274,7 +275,7 @@ impl World {
         }
     }
 
-    /// Notes the revision and the votes that an etcd reply has shown to a node, for the no-rollback check (I6).
+    /// Notes the revision and votes in an etcd reply to a node, to check later that it notices a rollback of etcd.
     pub fn learn_from(&mut self, node: usize, answer: &Result<TxnReply, KvError>) {
         let doubts = self.hosts[node].doubts;
         let Some(process) = self.hosts[node].process.as_mut() else { return };
@@ -327,7 +328,8 @@ impl World {
         }
     }
 
-    /// Handles a stop at an unrecorded vote of ours. It is a false alarm on the identity's owner if no vote was lost.
+    /// Handles a node that stopped voting because it saw a vote of ours that its history lacks. That is a violation if
+    /// the node owns the identity, no history was lost and no rogue validator has our keys.
     pub fn check_doubt(&mut self, node: usize, reason: &str) {
         let owns =
             self.hosts[node].process.as_ref().is_some_and(|process| Some(process.instance) == self.oracle.owner());
@@ -346,7 +348,7 @@ impl World {
         }
     }
 
-    /// Schedules a check that `node` steps down if the vote store still lacks another process's vote for `slot` (I7).
+    /// Schedules a check that `node` steps down, if another process voted as us in `slot` without using the vote store.
     pub fn must_yield(&mut self, node: usize, slot: Slot) {
         let term = self.process(node).and_then(|process| process.role.machine().term());
         if let Some(term) = term.filter(|_| self.oracle.last_stored() < Some(slot)) {
@@ -355,7 +357,8 @@ impl World {
     }
 }
 
-/// Returns whether a node is within `near` slots of the cluster, or the silent cluster is halted or needs our stake.
+/// Returns whether a node counts as caught up: it is at most `near` slots behind, or it receives nothing because the
+/// cluster is halted or cannot progress without our stake.
 fn is_near(status: &ChainStatus, near: Slot) -> bool {
     status.slots_behind <= near || status.is_silent && (status.root_needs_us || status.is_halted)
 }
@@ -383,11 +386,11 @@ fn nothing_wrong() -> StoreFacts {
     }
 }
 
-/// The time that a node has to give up the identity. It first reads the vote store, which may take a write timeout.
+/// How long a node may take to give up the identity once it should. It allows for one vote store request to time out.
 const JUDGED_WITHIN: Time = 8 * SECOND;
-/// The time from claiming the identity to the first signature: 30 s on the slowest clock, plus a margin for pauses.
+/// The limit from claiming the identity to signing: the validator's own 30 s, plus a margin for clock drift and pauses.
 const FIRST_SIGNATURE_WITHIN: Time = 60 * SECOND;
-/// The time within which a standby must report a quarantined vote store. It covers several polls, and a slow one.
+/// The time within which a standby must report that it distrusts the vote store. It allows for several polls of etcd.
 const REPORT_AFTER: Time = 10 * SECOND;
 /// The consecutive failures to sign a vote after which a node must give up the identity: Tower's threshold depth.
 const UNSIGNED_MAX: u32 = 8;

@@ -77,7 +77,7 @@ impl World {
         self.node_after(delay, node, NodeEvent::Block(block));
     }
 
-    /// Lets the pre-migration validator vote on a private fork. The vote never lands, and gossip may delay or lose it.
+    /// Lets the old validator that the pair replaces vote on a fork that only it has. At most gossip shows that vote.
     fn stray_vote(&mut self, slot: Slot) {
         if !self.rng.permille(600) {
             return;
@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    /// Starts a twin, which has the identity's key and its own vote store.
+    /// Starts a twin, a rogue validator that votes with our keys but does not use our vote store.
     pub fn begin_twin(&mut self) {
         if self.healed_at.is_none() {
             self.count("twins");
@@ -141,6 +141,7 @@ impl World {
     }
 }
 
-/// The most votes that the pre-migration validator casts on a private fork. Their lockout of 2^5 slots is an eighth of
-/// the real 2^8, just as the simulated takeover wait of 64 slots is an eighth of the real one.
+/// The most votes that the validator which the pair replaces casts on a fork that only it has. A real one could cast 8,
+/// for a lockout of 256 slots. The simulator cuts the takeover's wait for such lockouts from 512 slots to 64, so it
+/// cuts the lockout by the same factor, to 2^5 slots.
 const STRAY_STACK: usize = 5;

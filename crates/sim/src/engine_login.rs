@@ -1,7 +1,7 @@
-//! Simulates two machines that share a block engine and a BAM node, with the product's `BlockSources` on each.
+//! Checks that after a failover, the old machine never takes the block engine or BAM session back from the new one.
 //!
-//! Ownership moves at random, also away from a machine that is paused or cut off from the store, and that therefore
-//! stays unlocked. Each service keeps only the newest login. BAM refuses some, and sends challenges of any length.
+//! The identity moves at random between two simulated machines, even while the old one is paused or cut off from etcd
+//! and cannot notice. Each service keeps only the newest login. BAM refuses some, and sends challenges of any length.
 
 use {
     crate::{Violation, rng::Rng},
@@ -23,7 +23,7 @@ struct Machine {
     sessions: [Option<Session>; 2],
     paused_until: u64,
     cut_off_until: u64,
-    /// The highest ownership term whose login this machine has seen end one of its own sessions.
+    /// The highest ownership term in which, as this machine knows, the other machine's login has disconnected it.
     displaced_by: Term,
 }
 
@@ -40,10 +40,10 @@ enum Session {
         term: Term,
         arrives_at: u64,
     },
-    /// The service has accepted the login, and the machine has not heard of it yet.
+    /// The block engine or BAM has accepted the login, but its reply has not reached the machine yet.
     Accepted(Term),
     Open(Term),
-    /// The service has ended the session, and the machine has not heard of it yet.
+    /// The block engine or BAM has ended the session, but the machine has not noticed yet.
     Ended {
         by: Term,
         heard_at: u64,
@@ -99,7 +99,7 @@ pub fn run_engine_login_seed(seed: u64) -> Option<Violation> {
     if is_connected { None } else { violation("connected", "the owner is not logged in long after the last fault") }
 }
 
-/// Returns whether a BAM login challenge of this length makes us sign 32 bytes, the size of a shred's Merkle root.
+/// Returns whether signing a BAM login challenge of this length would also give BAM a valid shred signature.
 fn signs_like_a_shred(bytes: usize) -> bool {
     let (keyring, challenge) = (Arc::new(Keyring::new(Keypair::new_from_array([1; 32]))), "c".repeat(bytes));
     let identity = keyring.hold_identity(Keypair::new_from_array([2; 32]));

@@ -12,12 +12,12 @@ use {
 
 /// The number of old states that are kept for stale reads.
 const HISTORY: usize = 6;
-/// The time for which the owner's heartbeat key outlives its last renewal.
+/// The time, in ns, after which etcd deletes the voting machine's heartbeat key unless it is renewed.
 const LEASE: Time = 3_000_000_000;
 
 pub struct Etcd {
     pub memory: MemoryKv,
-    /// The previous states of the store, if this run has stale reads.
+    /// etcd's previous states, from which stale reads are served. It is `None` in a simulation without stale reads.
     older: Option<VecDeque<MemoryKv>>,
     pub backup: Option<MemoryKv>,
     /// The time until which etcd has no leader and commits nothing.
@@ -33,9 +33,9 @@ pub struct Etcd {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Space {
     Enough,
-    /// The next put crosses the quota. It is applied, but returns an error and raises the alarm.
+    /// The next write exceeds etcd's space quota. It is applied, but returns an error and raises the NOSPACE alarm.
     Short,
-    /// Nothing is put until the alarm is disarmed; reads and deletes go on.
+    /// etcd's NOSPACE alarm is active, so puts fail until it is disarmed. Reads and deletes still work.
     Alarm,
 }
 
@@ -59,7 +59,7 @@ impl Etcd {
         }
     }
 
-    /// Applies a transaction unless the quota alarm forbids it, and lets the oracle check the change.
+    /// Applies an etcd transaction unless etcd is out of space, and has `oracle` check the change for violations.
     pub fn apply(&mut self, now: Time, txn: &Txn, writer: Option<InstanceId>, oracle: &mut Oracle) -> TxnOutcome {
         let puts = txn.then.iter().any(|op| matches!(op, Op::Put { .. } | Op::PutLeased { .. }));
         if puts && self.space == Space::Alarm {
@@ -114,7 +114,7 @@ impl Etcd {
         Some(WatchEvent::Deleted { key, mod_revision: self.memory.revision })
     }
 
-    /// Restores a backup under a new cluster id, or by mistake the old one. Its leases restart, as in etcd 3.4.23.
+    /// Restores an etcd backup, keeping etcd's cluster id unless `new_id` is set. Leases restart, as in etcd 3.4.23.
     pub fn restore(&mut self, now: Time, backup: MemoryKv, new_id: Option<u64>) {
         self.older.iter_mut().for_each(VecDeque::clear);
         self.memory = backup;

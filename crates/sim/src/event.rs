@@ -99,9 +99,9 @@ pub enum NodeEvent {
         slot: Slot,
         set: u32,
     },
-    /// A check that the node has given up this ownership term, with the reason and the time when it learned that.
+    /// A check that the node has given up the identity in this term, with why it had to and when it learned of that.
     OverBy(Term, &'static str, Time),
-    /// A check that the node has stepped down if the vote store still lacks another process's vote for this slot.
+    /// A check that the node has stepped down if another process voted as us in this slot without using the vote store.
     Behind(Term, Slot),
 }
 
@@ -126,7 +126,7 @@ pub enum VoteLoss {
     All,
 }
 
-/// A fault, operator command or check in the simulation of an unattended pair.
+/// A fault, operator command or check in the simulation of automatic failover.
 #[derive(Clone, Copy, Debug)]
 pub enum Action {
     /// Checks that the identity keeps voting, and begins the next simulated incident if it is due.
@@ -157,10 +157,10 @@ pub enum Job {
     /// A replacement machine starts with an empty ledger, while the machine that it replaces is still there.
     Join,
     ShutOut,
-    /// The etcd member that will survive gets no more writes, while the other two go on.
+    /// One etcd member stops receiving writes, so that a later `pair rescue` from that member finds outdated data.
     FallBehind,
     LoseOthers,
-    /// The operator tries `pair rescue`. `first_tip` is the survivor's tip at the first attempt.
+    /// The operator tries `pair rescue`. `first_tip` is the surviving machine's newest slot at the first attempt.
     Rescue {
         first_tip: Option<Slot>,
     },

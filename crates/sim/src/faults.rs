@@ -293,7 +293,7 @@ impl World {
         self.after(2 * SECOND, Event::Monitor);
     }
 
-    /// Checks every second after the fault phase whether the identity votes again, and acts as an operator if not.
+    /// Checks every second after the faults whether our validator votes again, and runs operator commands if not.
     pub fn monitor(&mut self) {
         self.after(SECOND, Event::Monitor);
         let since = self.now - self.healed_at.unwrap_or(self.now);
@@ -379,13 +379,13 @@ fn describe(host: &Host) -> String {
     }
 }
 
-/// The time after the faults within which the identity must vote under Tower BFT. Eight votes on a dead fork lock for
-/// 2^8 slots, or 102 s (seed 647). A tower from the chain needs a wait of 64 slots, or 26 s. A node that still cannot
-/// vote 30 s later releases the identity, and the next claim waits again (seed 715).
+/// The time after the last fault within which our validator must vote again under Tower BFT. It allows for a lockout of
+/// 2^8 slots (102 s) after eight votes on a dead fork, as in seed 647. It also allows for two takeovers that each wait
+/// 64 slots (26 s) because no tower is stored, where the first gives up after another 30 s, as in seed 715.
 const LIVE_WITHIN: Time = 150 * SECOND;
 /// The time after the faults within which the identity must vote under Alpenglow, which has no lockouts.
 const LIVE_WITHIN_UNDER_ALPENGLOW: Time = 60 * SECOND;
-/// The length of a lockout that outlasts any simulation. With a longer one, the liveness check is skipped.
+/// The lockout, in slots, beyond which our validator is not expected to vote again before the simulation ends.
 const BOUND_FOR_GOOD: Slot = 1_000;
 /// The time after which a simulation is abandoned if the cluster itself has not recovered.
 const UNSOUND_MAX: Time = 900 * SECOND;

@@ -57,7 +57,7 @@ pub enum FiberOutput {
     Over(&'static str),
     /// The result of `failover recover`. `as_it_is` is set if the operator declared the vote store complete.
     StoreRecovery {
-        /// Whether the vote store's records were kept, or `None` if its recovery was refused.
+        /// Whether `failover recover` kept the stored vote history, or `None` if the command was refused.
         done: Option<bool>,
         as_it_is: bool,
     },
@@ -77,7 +77,7 @@ struct Mailbox {
 
 thread_local! {
     static MAILBOX: RefCell<Mailbox> = RefCell::default();
-    /// A counter for unique nonces, whose values do not affect the simulation.
+    /// The counter that supplies unique nonces for vote store writes. Their values do not affect the simulation.
     static NONCES: RefCell<u64> = const { RefCell::new(0) };
 }
 
@@ -145,7 +145,7 @@ pub fn wall_clock() -> UnixMillis {
     MAILBOX.with_borrow(|mailbox| mailbox.wall)
 }
 
-/// A fiber's client for the simulated etcd. It may hold a token that models the lock of a file-based vote store.
+/// A client for the simulated etcd. `_lock` stands for the file lock that a file-based vote store would hold.
 pub struct SimKv {
     pub _lock: Option<Arc<()>>,
 }

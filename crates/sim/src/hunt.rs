@@ -1,7 +1,7 @@
-//! Plants each known bug in turn and runs seeds until an oracle sees it.
+//! Checks that the simulator detects each deliberate ("planted") bug, by running seeds until an invariant fails.
 //!
-//! `planted/seeds.txt` has a seed that showed each bug, and that seed is tried first. A change to the simulator gives a
-//! seed another history, so a bug whose seed shows nothing is searched for like a new one.
+//! `planted/seeds.txt` lists a seed that has exposed each bug, which is tried first. Changing the simulator changes
+//! what a seed simulates, so if that seed no longer exposes the bug, other seeds are searched.
 
 use {
     crate::Args,
@@ -40,7 +40,7 @@ struct Seed {
     number: u64,
 }
 
-/// Searches seeds for the planted bugs that `args` selects, and fails if one goes undetected. `file` has known seeds.
+/// Fails unless some seed exposes each deliberate bug that `args` selects. `file` lists the seeds to try first.
 pub fn run(file: &Path, args: &Args) -> ExitCode {
     hunt_all(file, args).unwrap_or_else(|error| {
         eprintln!("error: {}: {error}", file.display());

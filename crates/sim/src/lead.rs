@@ -1,4 +1,4 @@
-//! Runs a simulated node's leader driver, and implements its I/O. A block is three signed, empty FEC sets.
+//! Runs the real block production logic (the leader driver) on simulated I/O. A block is three signed, empty FEC sets.
 
 mod blocks;
 
@@ -281,7 +281,7 @@ impl World {
         self.lead(node, |driver, now, io| driver.slept(now, io));
     }
 
-    /// Reports a replayed Alpenglow block to the leader driver, and a conflict if the node is producing that slot.
+    /// Reports a replayed Alpenglow block to a node's block production, as a duplicate if it is producing that slot.
     pub fn lead_block(&mut self, node: usize, block: Block) {
         let is_at_work = |producing: &OpenBlock| producing.slot == block.slot;
         if self.process(node).is_some_and(|process| process.producing.as_ref().is_some_and(is_at_work)) {
@@ -297,5 +297,5 @@ impl World {
 
 /// The number of slots ahead for which the leader schedule is known.
 const RUNS_SEEN_SLOTS: u64 = 256;
-/// The last FEC set of a block must be signed before the next slot begins.
+/// A simulated leader takes up to 370 ms to sign a block's last FEC set, which must be less than one slot.
 const _: () = assert!(370 * MS < SLOT);

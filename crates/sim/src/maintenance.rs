@@ -35,7 +35,7 @@ impl World {
         self.at(at, Event::Maintain(job));
     }
 
-    /// Returns true if no request of this machine reaches etcd, whatever the network does.
+    /// Returns whether this machine has no access to etcd because of `pair replace` or `pair rescue`.
     pub fn is_shut_out(&self, node: usize) -> bool {
         self.is_quorum_lost || self.hosts[node].membership != Membership::Member
     }
@@ -108,7 +108,7 @@ impl World {
         self.post(SURVIVOR, NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))));
     }
 
-    /// Checks that the rebuilt vote store forbids conflicts with every record of the lost one, even unreplicated ones.
+    /// Checks that the rebuilt vote store forbids reusing any voted slot, leader slot or term of the lost store.
     fn check_rescued(&mut self, lost: &StoreSnapshot, new: &StoreSnapshot) {
         let term = |store: &StoreSnapshot| store.owner.as_ref().map(|owner| owner.term);
         let watermark = |store: &StoreSnapshot| store.window.map(|window| window.watermark);

@@ -1,4 +1,4 @@
-//! The messages between the stages of a simulated node. They mirror the node's `topology.rs`, with indexes for blocks.
+//! The messages between a simulated node's stages. They mirror the real node's `topology.rs`, but name blocks by index.
 
 use {
     crate::chain::OTHERS,
@@ -65,7 +65,7 @@ pub enum ProducerInput {
     Halt {
         abandon: bool,
     },
-    /// The parent of the leader window at `first` is ready. This replaces `Reset` under Alpenglow.
+    /// Alpenglow's ParentReady event: the leader window that starts at slot `first` may be built on this parent.
     ParentReady {
         first: Slot,
         parent: Block,
@@ -103,5 +103,5 @@ pub fn lane_of(request: &BackgroundRequest) -> usize {
 pub const RECORDS: usize = 0;
 pub const BACKGROUND: usize = 1;
 pub const VOTING: usize = 2;
-/// The indexes of the two fibers that send heartbeats in turn, so that heartbeats overlap as in a real node.
+/// The indexes of a node's two fibers that write heartbeats to etcd. With two, writes can overlap as in a real node.
 pub const HEARTBEATS: [usize; 2] = [3, 4];

@@ -1,4 +1,4 @@
-//! Lists the planted bugs. An oracle must detect each one alone, or the same mistake could be shipped by accident.
+//! Lists the deliberate bugs that test the simulator. If it misses one, it would miss the same mistake in real code.
 
 /// The names of all planted bugs, as `planted/bugs.toml` has them.
 pub const MUTANTS: &[&str] = &[

@@ -35,7 +35,7 @@ pub struct Spec {
     /// Whether the node knows the staked identity at startup, as its own or as the one that it stands by for.
     pub knows_identity: bool,
     pub auto: Option<AutoConfig>,
-    /// False if the machine writes no machine id to etcd, like version 0.2.0, and so is asked to release the identity.
+    /// Whether the machine writes its machine id to etcd. Without one, it simulates a validator of release 0.2.0.
     pub has_machine_id: bool,
     /// The drift of the machine's monotonic clock from true time, in parts per million.
     pub clock_ppm: i64,
@@ -51,7 +51,7 @@ pub struct Host {
     pub instances: Vec<InstanceId>,
     pub blocks: BTreeSet<usize>,
     pub ledger_root: usize,
-    /// The machine's on-disk record of the newest state that it has seen in the vote store.
+    /// The machine's files that note the newest vote store contents it has seen, so that it can detect a rollback.
     pub memory: LastSeenFiles,
     /// Whether the machine has the vote account's next voter and next identity as `--authorized-voter` keys.
     pub has_voter: bool,
@@ -140,7 +140,7 @@ pub struct Process {
     /// The Alpenglow votes of our vote account that this process has cast or received.
     pub own_votes: HashSet<Vote>,
     pub lanes: [Lane; 5],
-    /// The identity whose vote store this machine watches and announces itself in.
+    /// The identity whose etcd keys this process watches, and under which it registers itself as running.
     pub watched: Option<Pubkey>,
     /// Requests of operators that were not answered yet.
     pub requests: BTreeSet<RequestId>,
@@ -151,7 +151,7 @@ pub struct Process {
     /// Every `ParentReady` that the leader driver was given: the window's first slot, and the parent.
     pub ready_parents: BTreeSet<(Slot, Block)>,
     pub timers: [Option<Time>; 3],
-    /// The newest confirmed slot that was reported to the role driver, and the last vote that had landed by then.
+    /// The newest confirmed slot that the check for landing votes has sampled, and our last vote landed by then.
     pub sampled: (Slot, Option<Slot>),
     pub seen: Observations,
 }
@@ -177,15 +177,15 @@ impl OpenBlock {
     }
 }
 
-/// The facts that one process has seen, against which its actions are checked, mainly after a vote store rollback (I6).
+/// The votes and etcd replies that one process has seen, so that the simulator can check that it acts on them.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Observations {
     pub vote: Option<Slot>,
     /// The identity's newest vote that the node had seen on chain or in gossip when it last claimed the identity.
     pub vote_at_claim: Option<Slot>,
-    /// The node's tip when it last sent a claim of the identity to the vote store.
+    /// The node's newest replayed slot when it last asked the vote store for ownership of the identity.
     pub tip_at_claim: Slot,
-    /// The node's tip when its claim of the identity was answered. No previous owner can have voted much later.
+    /// The node's newest slot when it was granted the identity. The previous owner cannot have voted far beyond it.
     pub tip_at_answer: Slot,
     /// The highest slot that has votes, or forbids new ones, in the vote history that this process last adopted.
     pub opened: Option<Slot>,
@@ -195,13 +195,13 @@ pub struct Observations {
     pub idle_since: Option<Time>,
     /// The time since which the standby has distrusted the vote store without `failover plan` reporting it.
     pub silent_since: Option<Time>,
-    /// The ownership term in which the node's root bank named a different identity for the vote account.
+    /// The ownership term in which the node was found to use an identity that its vote account no longer names.
     pub misnamed: Option<tandem_types::Term>,
     /// The newest voted slot that this machine has seen in the vote store, in this process or as noted on its disk.
     pub in_store: Option<Slot>,
-    /// The value of `in_store` before the vote store's latest reply. It is restored if that reply causes a quarantine.
+    /// The value of `in_store` before etcd's latest reply, to go back to if that reply makes the node distrust etcd.
     pub in_store_before: Option<Slot>,
-    /// Whether the node has sent a claim of the identity for the takeover request that it will answer next.
+    /// Whether the node has asked the vote store for the identity while handling the pending `set-identity` command.
     pub claim_out: bool,
     /// The number of consecutive votes that could not be signed.
     pub unsigned: u32,

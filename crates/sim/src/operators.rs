@@ -1,4 +1,4 @@
-//! Simulates operators, who run `set-identity`, recover a quarantined vote store, and add missing voter keys.
+//! Simulates operators, who run `set-identity`, `failover recover` and `authorized-voter add`.
 
 use {
     crate::{
@@ -59,7 +59,7 @@ impl World {
         self.role(node, |driver, now, io| driver.set_identity(now, request, keypair, flags, io));
     }
 
-    /// Runs `failover recover` on each machine that has quarantined the vote store, and follows the command's advice.
+    /// Runs `failover recover` on each machine that distrusts the vote store, and follows the command's advice.
     pub fn recover(&mut self) {
         for node in 0..self.hosts.len() {
             let Some(process) = self.hosts[node].process.as_ref() else { continue };

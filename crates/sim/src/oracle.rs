@@ -19,7 +19,7 @@ use {
     tandem_wire::tower_file::SavedTowerFile,
 };
 
-/// A violated invariant, with the name of the oracle that found it.
+/// A violated invariant, with the name of the check that found it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     pub oracle: &'static str,
@@ -33,7 +33,7 @@ fn changed<'a>(memory: &'a MemoryKv, key: &str, seen: &mut Revision) -> Option<(
     Some((bytes, *revision))
 }
 
-/// The process and term that recorded a vote, and the record's sequence number.
+/// One write of a vote to the vote store: the writing process, its ownership term, and the event's sequence number.
 type Recording = (InstanceId, Term, u64);
 
 /// A Tower BFT vote that a machine of the failover pair has sent.
@@ -44,7 +44,7 @@ struct SentVote {
     lockouts: Vec<(Slot, u32)>,
 }
 
-/// The etcd keys of one identity, and the state of its records at the last check.
+/// The etcd keys of one identity's owner, tower and reserved leader slots, with their last checked revisions.
 struct Records {
     identity: Pubkey,
     keys: Keys,
@@ -62,19 +62,19 @@ struct Records {
 }
 
 pub struct Oracle {
-    /// The vote store records of each identity that the vote account has during the simulation.
+    /// The etcd keys and last checked revisions for each identity that the vote account has during the simulation.
     records: Vec<Records>,
     pub found: Vec<Violation>,
     term: Option<(Term, InstanceId, bool)>,
     /// The etcd revision of the newest record that names the identity's owner.
     claimed_at: Revision,
-    /// For each block, the writes of a vote for it to the vote store by processes that still owned the identity.
+    /// Each write of a vote to the vote store by the identity's owner at the time, by the block voted for.
     recorded: BTreeMap<(Slot, Hash), Vec<Recording>>,
     slot_claims: slot_claims::SlotClaims,
     pub signed_blocks: one_block::SignedBlocks,
     /// The last voted slot of the tower in the vote store.
     tower_last: Option<Slot>,
-    /// The votes and shreds that each machine has sent. The last entry has the votes that bypassed the vote store.
+    /// The sent votes and shreds, one list per machine. An extra last list has votes that other validators cast as us.
     released: Vec<Vec<Record>>,
     order: u64,
     casts: Vec<SentVote>,
@@ -96,7 +96,7 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Returns an oracle for a run with these identities and this number of machines.
+    /// Creates the invariant checker for a simulation with these validator identities and this number of machines.
     pub fn new(genesis: &Hash, identities: &[Pubkey], machines: usize) -> Self {
         let records = identities.iter().map(|identity| {
             let keys = Keys::new(genesis, identity);
@@ -141,12 +141,12 @@ impl Oracle {
         }
     }
 
-    /// Returns the etcd keys of an identity's records.
+    /// Returns the etcd keys under which the vote store keeps an identity's owner, votes and leader slots.
     pub fn keys(&self, identity: &Pubkey) -> Option<&Keys> {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.keys)
     }
 
-    /// Returns the etcd keys that a machine watches for changes to this identity's records.
+    /// Returns the etcd keys that a machine watches in order to take part in this identity's failover.
     pub fn watched(&self, identity: &Pubkey) -> Option<&WatchedKeys> {
         Some(&self.records.iter().find(|records| records.identity == *identity)?.watched)
     }
@@ -156,7 +156,7 @@ impl Oracle {
         self.records.iter().map(|records| (&records.identity, &records.tower))
     }
 
-    /// Returns the last voted slot in `entry`, if that is a tower or the head of a vote history.
+    /// Returns the last voted slot in the etcd `entry`, if that holds a tower or an Alpenglow vote history's summary.
     pub fn last_vote_in(&self, entry: &KeyValue) -> Option<Option<Slot>> {
         let votes = self.votes.as_ref().and_then(|votes| votes.newest_in(entry));
         votes.map(Some).or_else(|| {
@@ -170,7 +170,7 @@ impl Oracle {
         self.found.push(Violation { oracle, what });
     }
 
-    /// Checks a vote store write against the rules for ownership (I3) and leader slots, and notes who wrote each vote.
+    /// Checks a vote store write against the rules for identity ownership and leader slots, and notes any vote in it.
     pub fn stored(&mut self, memory: &MemoryKv, writer: Option<InstanceId>) {
         for at in 0..self.records.len() {
             // A release gives slots back in the transaction that ends the term.
@@ -287,7 +287,7 @@ impl Oracle {
         self.unlocked.get(&(process, term)).copied().unwrap_or(0)
     }
 
-    /// Resets the oracle's view of the vote store to a restored backup. Votes sent since the backup are still checked.
+    /// Notes that etcd was restored from a backup. Votes sent since the backup are still checked for conflicts.
     pub fn restored(&mut self, memory: &MemoryKv) {
         self.votes.iter_mut().for_each(|votes| votes.restored(memory));
         self.lost.push((self.backed_up, self.order));
@@ -350,7 +350,7 @@ impl Oracle {
         self.released.last_mut().expect("invariant: one more than there are machines").push(vote);
     }
 
-    /// Checks that a sent shred's slot was reserved in the vote store in `term`. With `is_cut`, nobody receives it.
+    /// Checks that a sent shred's slot was reserved in the vote store in `term`. `is_cut` means that the shred is lost.
     pub fn shred_released(
         &mut self,
         machine: usize,

@@ -1,4 +1,4 @@
-//! Simulates a process that votes with our keys but not our vote store: agave before a migration, or a duplicate.
+//! Simulates a validator that has our keys but not our vote store: a rogue one, or the one that the pair replaces.
 
 use {
     crate::{
@@ -109,6 +109,6 @@ fn recorded(tower: &TowerState) -> Tower {
     Tower { votes: tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect(), root: tower.root }
 }
 
-/// The machine number of the outside voter, which no machine of the failover pair has.
+/// The number from which an `OutsideVoter`'s node key and process id are derived, to differ from our machines'.
 const STANDBY: u8 = 99;
 pub const OUTSIDE_VOTER: InstanceId = InstanceId([STANDBY; 16]);

@@ -1,4 +1,4 @@
-//! Derives a run's parameters from its seed: the machines, their configuration and the enabled faults.
+//! Derives a simulation's parameters from its seed: the machines, their configuration and the enabled faults.
 
 use {
     crate::{
@@ -54,15 +54,15 @@ pub struct Profile {
     pub fault_span: Time,
     /// Whether the identity has votes on chain from before it had a vote store.
     pub history: bool,
-    /// Whether a pre-migration validator votes on a private fork, without landing, until the identity is claimed.
+    /// Whether the old validator that the pair replaces votes on a fork that only it has, until the pair takes over.
     pub strays: bool,
     /// Whether a duplicate instance with the identity's key and its own vote store runs for part of the time.
     pub twin: bool,
-    /// The changes of the vote account's voter and identity. Only some machines have the new keys in time.
+    /// When the vote account's authorized voter and identity change. Only some machines get the new keys beforehand.
     pub account: Account,
-    /// Whether some leaders produce duplicate blocks. Under Tower BFT, nodes get a proof and the cluster's version.
+    /// Whether some leaders produce duplicate blocks. Under Tower BFT, our nodes get the winning block and a proof.
     pub duplicates: bool,
-    /// The cluster runs Alpenglow with fast leader handover (SIMD-0337).
+    /// Whether the cluster runs Alpenglow with fast leader handover (SIMD-0337).
     pub fast_handover: bool,
     pub weight: Weight,
     /// The way in which the machines come to lack all vote history under Alpenglow, if they do.
@@ -91,7 +91,7 @@ pub enum Weight {
 }
 
 impl Weight {
-    /// Returns our identity's stake. The other validators have 940 together.
+    /// Returns our validator's stake in lamports. The other simulated validators have 940 lamports together.
     pub fn stake(self) -> u64 {
         match self {
             Self::Little => 60,
@@ -106,12 +106,13 @@ impl Weight {
 pub enum HistoryLoss {
     /// All machines and etcd are replaced at this time.
     Lost(Time),
-    /// The machines start this long after a duplicate instance with the identity's keys and its own vote history.
+    /// Our machines start only at this time, when a rogue validator has already been voting with our keys.
     Late(Time),
 }
 
-/// The slots without voting after a tower is lost. Simulated forks last five slots, so at most six votes lock for 2^6
-/// slots. The wait is twice that, as in a real node, which allows for eight votes and waits 512 slots.
+/// The slots that a node waits before voting after its tower is lost, so that unknown lockouts expire. A simulated fork
+/// gets at most six votes, which lock out for 2^6 slots, and the wait is twice that. A real node allows for eight votes
+/// in the same way, and so waits 512 slots.
 const LOSS_HOLD_SLOTS: Slot = 128;
 
 impl Profile {
@@ -161,7 +162,7 @@ impl Profile {
         }
     }
 
-    /// Draws a simulation without operators or random faults, with real thresholds and the settings of `pair init`.
+    /// Draws the parameters for simulating automatic failover, with `pair init`'s settings and no random faults.
     pub fn unattended(is_alpenglow: bool, rng: &mut Rng) -> Self {
         let (auto, sticky, stands_by) = (rng.permille(800), rng.permille(800), rng.permille(700));
         let machine = |node: usize| {
@@ -195,7 +196,7 @@ impl Profile {
         }
     }
 
-    /// Adapts the parameters to Alpenglow, which drops the cases that need a tower and adds its own.
+    /// Adapts the parameters to Alpenglow: drops Tower-only scenarios, and may add fast handover or lost vote history.
     pub fn under_alpenglow(self, rng: &mut Rng) -> Self {
         let is_weighty = self.weight != Weight::Little;
         let weight = if is_weighty && rng.permille(500) { Weight::Needed } else { self.weight };
@@ -226,7 +227,7 @@ impl Profile {
         }
     }
 
-    /// Adapts the profile to `pair replace` and `pair rescue`: it adds a spare machine, and drops other data losses.
+    /// Adapts the parameters to `pair replace` and `pair rescue`: adds a spare machine, and disables etcd rollbacks.
     pub fn for_maintenance(mut self) -> Self {
         self.faults.retain(|fault| *fault != Fault::Restore);
         self.specs.truncate(2);
@@ -249,7 +250,8 @@ impl Profile {
         (slot / 4).is_multiple_of(self.lead_every)
     }
 
-    /// Returns the liveness check's extra time for a lost tower: one wait before recovery, and one after takeover.
+    /// Returns the extra time allowed for voting to resume if the tower can be lost. A node then waits for unknown
+    /// lockouts to expire twice: before `failover recover`, and again after it takes over.
     pub fn loss_hold(&self) -> Time {
         let slots = self.specs.iter().map(|spec| spec.config.chain_tower_hold_slots).max().unwrap_or(0);
         if slots < LOSS_HOLD_SLOTS { 0 } else { 3 * slots * SLOT }

@@ -1,4 +1,4 @@
-//! Runs a simulated node's role driver, implements its I/O, and passes its effects to the oracles.
+//! Runs a simulated node's role driver, which decides whether the node votes or stands by, and checks its effects.
 
 mod effects;
 
@@ -34,7 +34,7 @@ use {
     tandem_vote::AdoptedTower,
 };
 
-/// The simulated I/O of the role driver. It collects effects, which are performed after the driver returns.
+/// The simulated I/O of a node's failover logic (the role driver). Effects are queued until the driver returns.
 pub struct SimIo<'a> {
     chain: &'a Chain,
     view: &'a NodeView,
@@ -51,7 +51,7 @@ const BACKGROUND_WAITING_MAX: usize = 4;
 enum Output {
     Post(NodeEvent),
     Adopted(TowerSource),
-    /// The node claims the identity from the owner of this term. With `Asks`, it requests a handover instead.
+    /// The node tries to take the identity from the machine that owns it in this term, without asking for a handover.
     Claims(Term),
     Asks(Term),
     Unlocked(Permit),
@@ -170,7 +170,7 @@ impl RoleIo for SimIo<'_> {
 }
 
 impl World {
-    /// Calls `act` on a node's role driver, and performs the resulting effects.
+    /// Calls `act` on a node's failover logic (the role driver), and performs the resulting effects.
     pub fn role(
         &mut self,
         node: usize,
@@ -202,7 +202,7 @@ impl World {
         self.arm_role(node);
     }
 
-    /// Gives a node's role driver an input from another stage.
+    /// Passes a message from another stage of a node to its failover logic (the role driver).
     pub fn role_take(&mut self, node: usize, input: RoleInput) {
         match input {
             RoleInput::Event(event) => self.role_event(node, event),
@@ -225,7 +225,7 @@ impl World {
         }
     }
 
-    /// Notes an event for the oracles, and gives it to a node's role driver.
+    /// Passes an event to a node's failover logic (the role driver), and notes it for the invariant checks.
     pub fn role_event(&mut self, node: usize, event: Event) {
         if let Event::VoteReleased | Event::VoteUnreleased { .. } = &event {
             self.vote_signed(node, matches!(event, Event::VoteReleased));
@@ -255,7 +255,7 @@ impl World {
         }
     }
 
-    /// Fires the timer of a node's role driver, if it is due.
+    /// Fires the timer of a node's failover logic (the role driver), if it is due.
     pub fn role_timer(&mut self, node: usize) {
         let now = self.now;
         if !self.process(node).is_some_and(|process| process.takes_timer(0, now)) {
@@ -267,7 +267,7 @@ impl World {
         });
     }
 
-    /// Reports a node's chain status to its role driver, and schedules the next poll in 100 ms.
+    /// Reports a node's view of the chain to its failover logic, and schedules the next report in 100 ms.
     pub fn poll(&mut self, node: usize) {
         self.node_after(100 * MS, node, NodeEvent::Poll);
         self.ask_for_more(node);
@@ -328,7 +328,7 @@ impl World {
         }
     }
 
-    /// Delivers an etcd watch event to a node's role driver.
+    /// Delivers an etcd watch event to a node's failover logic (the role driver).
     pub fn watch_event(&mut self, node: usize, event: WatchEvent) {
         // A secondary watches nothing until it knows the staked identity.
         let Some(identity) = self.process(node).and_then(|process| process.watched) else { return };

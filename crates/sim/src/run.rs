@@ -11,10 +11,10 @@ use {
 #[derive(Clone, Debug)]
 pub struct Outcome {
     pub seed: u64,
-    /// A hash of all events of the run, in order.
+    /// A hash of all simulated events in order, to check that a seed always gives the same simulation.
     pub trace: u64,
     pub violation: Option<Violation>,
-    /// The count of each kind of event, which shows that the run exercised something.
+    /// How often each kind of event occurred, so that tests can check that the intended scenarios were reached.
     pub counts: BTreeMap<&'static str, u64>,
 }
 

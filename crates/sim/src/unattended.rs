@@ -1,5 +1,5 @@
-//! Simulates a pair that nobody watches. One ordinary incident follows another, a supervisor restarts what exits, and
-//! no operator helps. `unattended/property.rs` checks all the while that the identity keeps voting.
+//! Simulates automatic failover: a pair meets one incident, such as a crash, after another, and only systemd's restarts
+//! help it. `unattended/property.rs` checks throughout that the validator keeps voting.
 
 mod property;
 
@@ -26,7 +26,7 @@ pub struct UnattendedRun {
     incident_ends_at: Time,
     /// The other validators do nothing until this time.
     pub halted_until: Time,
-    /// An operator has set the identity to an unstaked key, and has not set it back.
+    /// Whether an operator has stopped voting on purpose, by running `set-identity` with an unstaked key.
     wants_silence: bool,
     machines: Vec<MachineState>,
     property: Property,
@@ -34,7 +34,7 @@ pub struct UnattendedRun {
 
 #[derive(Clone, Copy, Default)]
 struct MachineState {
-    /// The supervisor cannot start the validator before this time.
+    /// The time before which the simulated systemd cannot restart this machine's validator.
     down_until: Time,
     vote_loss: VoteLoss,
 }
@@ -52,7 +52,7 @@ impl UnattendedRun {
         }
     }
 
-    /// Returns when the supervisor starts a validator that has ended at `now`.
+    /// Returns when the simulated systemd restarts a validator that has exited at `now`.
     pub fn restart_time(&self, node: usize, now: Time) -> Time {
         self.machines[node].down_until.max(now + RESTART_AFTER)
     }
@@ -104,7 +104,7 @@ impl World {
         }
     }
 
-    /// Repeats a `set-identity` that was refused because the machine was behind for a moment, as the refusal advises.
+    /// Retries a `set-identity` that was refused because the machine was briefly behind, as an operator would.
     pub fn repeat_set_identity(&mut self, node: usize) {
         if self.unattended.is_some() {
             self.after(SECOND, Event::Act(Action::TakeOver(node)));

@@ -1,4 +1,4 @@
-//! A simulated process's view of the chain, which answers the drivers' queries about blocks and towers.
+//! The part of the simulated chain that one process has seen. It stands in for a real node's blockstore and banks.
 
 use {
     crate::chain::{self, Chain},
@@ -27,7 +27,7 @@ pub struct NodeView {
     pub confirmed: Slot,
     joining: CatchUp,
     pub own_vote_seen: Slot,
-    /// The newest own vote in any replayed block. A node sees it even if its block is on another fork than the tip.
+    /// The slot of our newest vote in any block that this process has replayed, on any fork.
     pub own_vote_replayed: Option<Slot>,
     /// The newest slot for which a block has arrived, whether or not it was replayed.
     pub newest: Slot,
@@ -67,7 +67,7 @@ impl NodeView {
         chain.blocks[self.processed].key.slot
     }
 
-    /// Describes whether this node has the keys for the next vote. `with` is a key that it is about to get.
+    /// Returns the vote account's identity, and whether its authorized voter is one of this node's keys or `with`.
     pub fn candidate(&self, chain: &Chain, with: Option<&Pubkey>) -> Candidate {
         let tip = self.tip(chain);
         let voter = chain.account.authorized_voter(tip + 1);
@@ -87,7 +87,7 @@ impl NodeView {
         self.reach.slot_of_others(Some(&chain::vote_account()), stake_of, chain.total_stake())
     }
 
-    /// Returns the chain status for the role state machine, as `stages/role/chain.rs` in `crates/node` does.
+    /// Returns how far this node has caught up, for its failover logic, like `stages/role/chain.rs` in `crates/node`.
     pub fn status(
         &mut self,
         now: MonoTime,
@@ -152,7 +152,7 @@ impl NodeView {
         self.replayed.get(&slot).map(|key| key.hash).or_else(|| is_rooted().then(|| chain::key(slot).hash))
     }
 
-    /// Converts a stored tower to the one that the voter adopts, as `stages/role/tower.rs` in `crates/node` does.
+    /// Converts a tower from the vote store into the state from which a node resumes voting after a takeover.
     pub fn adopted(&self, stored: &StoredTower, chain: &Chain) -> AdoptedTower {
         let tower = state_of(stored.tower());
         let last_vote = stored.last_vote().map(|last| LastVote {
@@ -165,7 +165,7 @@ impl NodeView {
         AdoptedTower { tower, last_vote, last_timestamp, rooted, outlived: None }
     }
 
-    /// Returns the vote account's tower at this process's tip, in the forms for the voter and for the vote store.
+    /// Returns our vote account's tower at this node's tip twice: to resume voting from, and to save in the vote store.
     pub fn chain_tower(&self, chain: &Chain) -> Result<(AdoptedTower, Tower), String> {
         let tower = chain.own_landed(self.processed).clone();
         let votes = tower.votes.iter().map(|vote| (vote.slot(), vote.confirmation_count())).collect();

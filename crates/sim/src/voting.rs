@@ -1,5 +1,5 @@
-//! Runs a node's voting driver, store worker and background requests (`crates/failover`) on one fiber each, in place of
-//! a real node's threads. This file also implements the voting driver's I/O.
+//! Runs the code with which a simulated node records and signs its votes (`crates/failover`). The voting driver, the
+//! vote store worker and background etcd requests each get a fiber (coroutine) in place of a real node's thread.
 
 use {
     crate::{
@@ -40,11 +40,11 @@ pub struct Setup {
 
 pub const LIMITS: Limits = Limits { call_deadline: Duration::from_millis(500), write_timeout: Duration::from_secs(5) };
 
-/// A machine's simulated files with the last seen state of each identity's vote store. They survive restarts.
+/// A machine's simulated files that note what it last saw in each vote store, to detect a rollback after a restart.
 #[derive(Clone, Default)]
 pub struct LastSeenFiles(Arc<Mutex<BTreeMap<Pubkey, FileState>>>);
 
-/// The simulated file with the last seen state of one identity's vote store.
+/// The simulated file in which a machine notes what it last saw in one identity's vote store, to detect a rollback.
 struct LastSeenFile(LastSeenFiles, Pubkey);
 
 #[derive(Default)]
@@ -143,7 +143,7 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
     }
 }
 
-/// Runs the voting driver for as long as the process lives.
+/// Runs the voting driver, which signs votes once the vote store has recorded them, until the process exits.
 pub fn run_driver(keyring: Arc<Keyring>, account: Account) {
     let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(chain::vote_account()), shred_version: 0 };
     let mut driver = VotingDriver::new(SimIo { keyring, account, owed: None }, setup);
@@ -155,7 +155,7 @@ pub fn run_driver(keyring: Arc<Keyring>, account: Account) {
     }
 }
 
-/// Performs background requests on a fiber, as `stages/role/background_requests.rs` in `crates/node` does on a thread.
+/// Performs a simulated node's background etcd requests, such as heartbeats, on a fiber in place of a thread.
 pub fn run_background(instance: InstanceId) {
     let mut keys: Option<(Pubkey, Keys)> = None;
     loop {
@@ -170,11 +170,11 @@ pub fn run_background(instance: InstanceId) {
     }
 }
 
-/// The simulated I/O of the voting driver. The process may be paused or killed at each call.
+/// The simulated I/O of the driver that records and signs votes. The process may be paused or killed at each call.
 struct SimIo {
     keyring: Arc<Keyring>,
     account: Account,
-    /// The reason for a failed vote store write that has not been reported to the role driver yet.
+    /// The reason for a failed vote store write that has not been reported to the node's failover logic yet.
     owed: Option<&'static str>,
 }
 
@@ -184,7 +184,7 @@ impl SimIo {
         fiber::send(FiberOutput::Over(why));
     }
 
-    /// Checks that a failed vote store write is reported to the role driver before the requesting stage gets its reply.
+    /// Checks that the failover logic learns of a failed vote store write before the stage that requested it does.
     fn check_reported(&mut self) {
         if let Some(why) = self.owed.take() {
             fiber::send(FiberOutput::Broken(format!("{why}, and the role driver was not told")));

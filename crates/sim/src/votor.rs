@@ -1,5 +1,5 @@
-//! Simulates an Alpenglow cluster of up to twelve validators on the real Votor (`crates/votor`), by seed. One may run
-//! twice, with separate vote histories. The others must never cast conflicting votes or finalize conflicting blocks.
+//! Simulates an Alpenglow cluster of up to twelve validators that run the real Votor. One may equivocate, by running as
+//! two processes. The others must never cast conflicting votes or finalize conflicting blocks.
 
 mod faults;
 mod net;

@@ -1,5 +1,5 @@
-//! The simulator's scheduler: one queue of events in true time, from which each node's clock is derived. Every message
-//! has a delay, every change is an event, and all randomness comes from the seed.
+//! The simulator's scheduler: one queue of events in global simulated time, from which each node's clock drifts. Every
+//! message has a delay, every change is an event, and all randomness comes from the seed.
 
 mod setup;
 mod store;
@@ -38,15 +38,15 @@ pub struct World {
     pub chain: Chain,
     /// The other validators, if the cluster runs Alpenglow.
     pub alpenglow: Option<Cluster>,
-    /// The pre-migration validator, which votes on a private fork until the first machine claims the identity.
+    /// The old validator that the pair replaces. It votes on a fork that only it has, until the pair takes over.
     pub before: Option<OutsideVoter>,
-    /// A duplicate instance of the identity, which votes with its own vote store while the failover pair does too.
+    /// A rogue validator that votes with our keys at the same time as the pair, without using the pair's vote store.
     pub twin: Option<OutsideVoter>,
-    /// The state of the unattended mode, in which no operator helps, or `None` in other modes.
+    /// The incidents and checks of a simulation of automatic failover, or `None` in other kinds of simulation.
     pub unattended: Option<UnattendedRun>,
     pub oracle: Oracle,
     pub owner_record: Memo<OwnerRecord>,
-    /// The decoded stored towers of the vote account's first and next identity.
+    /// A cache of the decoded towers in etcd: that of our original identity, and that of the one we may switch to.
     pub towers: [Memo<StoredTower>; 2],
     pub counts: BTreeMap<&'static str, u64>,
     /// The time at which the fault phase ended, if it has.
@@ -60,7 +60,7 @@ pub struct World {
     pub votes_at_heal: usize,
     /// The cluster's root at the last check, and the time at which it last advanced.
     pub rooted: (Slot, Time),
-    /// The time from which the liveness deadline counts, because the faults are over and the cluster roots again.
+    /// When the cluster began to root again after the faults. Our deadline to resume voting counts from then.
     pub sound_since: Time,
     next_call: u64,
     last_post: Vec<Time>,
@@ -83,7 +83,7 @@ impl World {
         *self.counts.entry("reorgs").or_default() += self.chain.reorgs;
     }
 
-    /// Returns the hash of the trace so far, which is the same in every run of a seed.
+    /// Returns a hash of all simulated events so far, which must be the same whenever this seed is run.
     pub fn fingerprint(&self) -> u64 {
         self.hash
     }
@@ -93,7 +93,7 @@ impl World {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// Adds an event to the trace, whose hash shows that a seed always gives the same run.
+    /// Adds an event to the simulation's trace, which is hashed to check that the simulation is deterministic.
     pub fn note(&mut self, node: usize, what: &str, number: u64) {
         let mut hash = self.hash;
         let numbers = [self.now, node as u64, number];
@@ -107,7 +107,7 @@ impl World {
         }
     }
 
-    /// Schedules an event at a true time. Events of the same time keep their order.
+    /// Schedules an event at the global simulated time `at`. Events of the same time keep their order.
     pub fn at(&mut self, at: Time, event: Event) {
         self.order += 1;
         self.queue.push(QueuedEvent { at, order: self.order, event: Box::new(event) });
@@ -245,7 +245,7 @@ impl World {
         process.lanes.iter().position(|lane| lane.state == FiberState::Waiting(call))
     }
 
-    /// Runs a node's fiber with an answer until it waits for something again.
+    /// Resumes a node's fiber number `lane` with the `answer` that it waited for, and runs it until it blocks again.
     pub fn drive(&mut self, node: usize, lane: usize, answer: Answer) {
         let mut answer = answer;
         loop {
@@ -326,5 +326,5 @@ impl World {
     }
 }
 
-/// The time within which a report from one stage of a node reaches its other stages.
+/// The time within which a node must step down after a vote store write was refused or the store became unreachable.
 const REPORT_WITHIN: Time = 100 * MS;

@@ -38,7 +38,7 @@ fn run_all(run: fn(u64) -> Outcome, seeds: u64) -> Vec<Outcome> {
     all.into_inner().unwrap()
 }
 
-/// Asserts that no run had a violation, and that each listed event occurred often enough for that to mean something.
+/// Asserts that no simulation violated an invariant, and that each event in `happened` reached its minimum count.
 fn assert_sound(all: &[Outcome], happened: &[(&str, u64)]) {
     let found: Vec<_> =
         all.iter().filter_map(|outcome| outcome.violation.as_ref().map(|v| (outcome.seed, v))).collect();
@@ -150,8 +150,8 @@ fn clusters_under_alpenglow_agree_and_go_on() {
     assert_sound(&run_all(run_votor_seed, VOTOR_SEEDS), &happened);
 }
 
-/// Runs the seeds above 1,000 that once found bugs. Unit tests cover most of those bugs too, because a change to the
-/// simulator gives a seed another run.
+/// Reruns the simulator seeds above 1,000 that once exposed bugs. After a change to the simulator a seed may no longer
+/// reach its bug, so most of those bugs have unit tests as well.
 #[test]
 fn what_was_found_stays_fixed() {
     for seed in [6_109, 7_939, 10_931, 20_201, 23_257, 23_889, 26_377, 40_812, 42_196, 48_548, 54_839] {

@@ -14,11 +14,12 @@ use {
 pub(crate) struct ScanResult {
     pub(crate) bytes: usize,
     pub(crate) accounts: u64,
-    /// A buffer of this size holds the next record, or at least its header. `None` if the file has no more records.
+    /// The bytes needed for the next account, or for its header if that is incomplete. `None` at the end of the file.
     pub(crate) next_record_bytes: Option<usize>,
 }
 
-/// Validates the records in `bytes`, and finds where the last whole one ends. `is_at_end` says that the file ends here.
+/// Validates the serialized accounts in `bytes`, and finds where the last complete one ends. `is_at_end` means that
+/// `bytes` reach the end of the account file.
 pub(crate) fn scan(bytes: &[u8], is_at_end: bool) -> io::Result<ScanResult> {
     let (mut at, mut accounts) = (0, 0);
     let next_record_bytes = loop {

@@ -1,4 +1,4 @@
-//! Streams the members of a snapshot archive without unpacking them to disk. The manifest must precede the accounts.
+//! Streams the files in a snapshot archive without unpacking them to disk. The manifest must precede the accounts.
 
 use {
     crate::{ArchiveName, Compression, Member, SnapshotError},
@@ -13,7 +13,7 @@ use {
     tar::EntryType,
 };
 
-/// The kind of an archive member, by its path (hardened_unpack.rs: `is_valid_snapshot_archive_entry`).
+/// The kind of a file in a snapshot archive, by its path (agave's `is_valid_snapshot_archive_entry`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
     Version,
@@ -36,7 +36,7 @@ impl Content {
     }
 }
 
-/// Visits each member with its size and content, in archive order. `bytes_read` counts the compressed bytes read.
+/// Visits each file in a snapshot archive with its size and content. `bytes_read` counts the compressed bytes read.
 pub(crate) fn for_each_member(
     path: &Path,
     file: Box<dyn Read>,
@@ -127,16 +127,16 @@ fn number(text: &str) -> Option<u64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
-/// The limit on the decompression ratio of the manifest and the status cache. Both are full of keys and hashes, and
-/// even new vote accounts, which are mostly zeros, compress by less than 250 times.
+/// The limit on how much the manifest and the status cache may expand, against decompression bombs. Real ones stay
+/// below it: they are mostly keys and hashes, and even nearly empty vote accounts compress less than 250 to 1.
 const EXPANSION: ExpansionLimit = ExpansionLimit { free_bytes: 16 << 20, ratio: 250 };
 const NAME_BYTES_SHOWN: usize = 200;
 const BUFFER_BYTES: usize = 1 << 17;
 /// The base-2 logarithm of the largest zstd window. This is zstd's default limit of 128 MiB.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-/// The most bytes that are read after the last member. A normal tar file only pads to a multiple of 10 KiB.
+/// The most bytes that are read after an archive's last file. A normal tar file only pads to a multiple of 10 KiB.
 const TRAILER_BYTES_MAX: u64 = 1 << 20;
-/// The most members of an archive. This and `BYTES_MAX` are agave's `MAX_SNAPSHOT_ARCHIVE_UNPACKED_*` limits.
+/// The most files in a snapshot archive. This and `BYTES_MAX` are agave's `MAX_SNAPSHOT_ARCHIVE_UNPACKED_*` limits.
 const MEMBERS_MAX: usize = 5_000_000;
 const BYTES_MAX: u64 = 4 << 40;
 

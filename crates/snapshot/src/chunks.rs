@@ -1,6 +1,6 @@
-//! Hands the accounts of an archive from the thread that decompresses it to the threads that store them.
+//! Passes a snapshot's accounts from the thread that decompresses the archive to the threads that store them.
 //!
-//! The decompressing thread only fills buffers and finds where their last whole record ends. The buffers are reused.
+//! The decompressing thread only fills reusable buffers, and cuts each one after its last complete account.
 
 use {
     crate::account_file,
@@ -20,7 +20,7 @@ pub(crate) struct ChunkSender {
     give_back: Sender<Vec<u8>>,
 }
 
-/// A buffer of complete records from one account file, which `account_file::scan` has validated.
+/// A buffer of complete serialized accounts from one account file, which `account_file::scan` has validated.
 struct Chunk {
     slot: Slot,
     buffer: Vec<u8>,

@@ -48,7 +48,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for List<T> {
     }
 }
 
-/// Replaces bincode's own reader, which allocates the claimed length of an account's data before it reads any.
+/// A bincode reader that allocates only as data arrives. bincode's own would allocate any forged length up front.
 struct Stream<R>(R);
 
 impl<R: Read> Read for Stream<R> {

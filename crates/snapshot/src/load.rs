@@ -59,7 +59,7 @@ impl Progress {
 pub struct LoadedSnapshot {
     pub bank: Arc<Bank>,
     pub accounts: u64,
-    /// The accounts deleted since the full snapshot, with their slots. The next incremental one must list them too.
+    /// The accounts deleted since the full snapshot, with their slots. Our next incremental snapshot must list them.
     pub deletions: Vec<(Pubkey, Slot)>,
     /// The total size of the archive files.
     pub bytes: u64,
@@ -76,7 +76,7 @@ pub fn load(
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
-/// Works like `load`, but accepts a cluster whose rules this validator version lacks. The bank may only be read.
+/// Loads a snapshot for inspection only, even if its cluster uses protocol rules that this release does not implement.
 pub fn load_to_read(
     source: &Source,
     genesis: &Genesis,
@@ -87,7 +87,7 @@ pub fn load_to_read(
     contents.restored(|restored, totals| Bank::restore_to_read(genesis, restored, accounts, totals))
 }
 
-/// Works like `load` for archives with a subset of a cluster's accounts. See `Bank::restore_part` for the checks.
+/// Loads a snapshot that has only some of a cluster's accounts, so its lattice hash and capitalization go unchecked.
 pub fn load_part(
     source: &Source,
     genesis: &Genesis,
@@ -98,8 +98,8 @@ pub fn load_part(
     contents.restored(|restored, _| Bank::restore_part(genesis, restored, accounts))
 }
 
-/// Loads a full archive of `bytes` from `content`, which may block while the archive is still being downloaded. `path`
-/// gives the archive's name.
+/// Loads a full snapshot while it is being downloaded. `content` streams the archive, which is `bytes` long, and `path`
+/// supplies only its file name.
 pub fn load_stream(
     (path, content, bytes): (&Path, Box<dyn Read>, u64),
     genesis: &Genesis,
@@ -111,8 +111,8 @@ pub fn load_stream(
     contents.restored(|restored, totals| Bank::restore(genesis, restored, accounts, totals))
 }
 
-/// Applies an incremental archive without its full one, with all checks of `load`. The disk store behind `accounts`
-/// must have been prepared with `DiskStore::begin_increment`.
+/// Applies an incremental snapshot to the accounts already on disk, without loading its full snapshot, and with all
+/// checks of `load`. The caller must first call `DiskStore::begin_increment` on the store behind `accounts`.
 pub fn load_increment(
     path: &Path,
     genesis: &Genesis,

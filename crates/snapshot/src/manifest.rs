@@ -22,8 +22,8 @@ use {
 
 pub(crate) struct Manifest {
     pub(crate) bank: BankFields,
-    /// The account files of each slot. agave 4.4.0 leaves this list empty. Every file is then read in full, and a
-    /// missing one makes the lattice hash differ.
+    /// The account files of each slot. agave 4.4.0 leaves this list empty, and we then read every account file in the
+    /// archive in full. A missing file is still detected, because the accounts' lattice hash would not match.
     pub(crate) storages: BTreeMap<Slot, Vec<Storage>>,
     pub(crate) lamports_per_signature: u64,
     pub(crate) epoch_stakes: BTreeMap<Epoch, EpochStakesFields>,
@@ -100,7 +100,7 @@ pub(crate) struct StakesFields<T> {
     /// The delegated stake and the content of each vote account.
     #[serde(deserialize_with = "at_most::<VOTE_ACCOUNTS_MAX, _, _>")]
     pub(crate) vote_accounts: Vec<(Pubkey, (u64, Account))>,
-    /// The delegations by address. There are a million, and serde reads a key much faster as words than as bytes.
+    /// The stake delegations by address. An address is read as four `u64`s, which serde does much faster than 32 bytes.
     #[serde(deserialize_with = "at_most::<DELEGATIONS_MAX, _, _>", bound = "T: Deserialize<'de>")]
     stake_delegations: Vec<([u64; 4], T)>,
     _unused: u64,
@@ -121,8 +121,8 @@ impl StakesFields<[u64; 8]> {
     }
 }
 
-/// The serialized epoch stakes (solana-runtime-4.4.0/src/epoch_stakes.rs: `DeserializableVersionedEpochStakes`).
-/// agave's delegations have another type, which does not matter because the list is written empty.
+/// The serialized epoch stakes (solana-runtime-4.4.0/src/epoch_stakes.rs: `DeserializableVersionedEpochStakes`). Our
+/// type for their delegations differs from agave's, which is harmless because agave writes no delegations here.
 #[derive(Deserialize)]
 enum VersionedEpochStakes {
     Current(EpochStakesFields),
@@ -153,7 +153,7 @@ struct AccountsFields {
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 pub(crate) struct Storage {
     pub(crate) id: u64,
-    /// The length of the part of the account file that holds records.
+    /// The number of bytes at the start of the account file that hold accounts.
     pub(crate) bytes: u64,
 }
 
@@ -251,7 +251,7 @@ fn invalid(what: &str) -> io::Error {
 const BLOCKHASHES_MAX: usize = 10_000;
 const VOTE_ACCOUNTS_MAX: usize = 1_000_000;
 const DELEGATIONS_MAX: usize = 50_000_000;
-/// The most slots that a manifest may list, which equals the limit on archive members.
+/// The most slots that a manifest may list account files for. It equals the limit on files in an archive.
 const SLOTS_MAX: usize = 5_000_000;
-/// The most epoch stakes in a manifest. A bank keeps 5, and each costs a leader schedule of several megabytes to load.
+/// The most epochs of stakes in a manifest (a real bank has 5), as loading builds a large leader schedule for each.
 const EPOCHS_MAX: usize = 16;

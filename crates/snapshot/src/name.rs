@@ -114,7 +114,7 @@ pub fn find_newest_upto(folder: &Path, slot: Slot) -> Result<Option<(PathBuf, Op
     Ok(newest.map(|(_, full, increment)| (full.clone(), increment.map(|(_, path)| path.clone()))))
 }
 
-/// Returns every loadable combination of archives in `folder`, newest first, as fallbacks if a load fails.
+/// Returns each full snapshot in `folder`, alone and with each of its incremental ones, newest first.
 pub fn find_states(folder: &Path) -> Result<Vec<(PathBuf, Option<PathBuf>)>, SnapshotError> {
     let archives = archives(folder)?;
     let mut states = Vec::new();
@@ -127,7 +127,7 @@ pub fn find_states(folder: &Path) -> Result<Vec<(PathBuf, Option<PathBuf>)>, Sna
     Ok(states.into_iter().map(|(_, full, increment)| (full.clone(), increment.cloned())).collect())
 }
 
-/// Returns the newest incremental archive that can be applied to a state at `root`, with or without its full archive.
+/// Returns the newest incremental snapshot above `root` with a base at or below `root`. Its full one need not exist.
 pub fn find_increment(folder: &Path, root: Slot) -> Result<Option<(ArchiveName, PathBuf)>, SnapshotError> {
     let fits = |name: &ArchiveName| name.base().is_some_and(|base| base <= root) && name.slot > root;
     Ok(archives(folder)?.into_iter().filter(|(name, _)| fits(name)).max_by_key(|(name, _)| (name.slot, name.base())))
@@ -142,7 +142,7 @@ pub fn find_highest(folder: &Path) -> Result<Option<(ArchiveName, Option<Archive
     Ok(highest(Kind::Full).map(|full| (full, highest(Kind::Incremental { base: full.slot }))))
 }
 
-/// Returns `path`, or the archive of the same name in a subfolder if it is only there.
+/// Returns where a snapshot archive is: at `path`, or else in the `incremental` or `remote` folder next to it.
 pub fn locate(path: &Path) -> PathBuf {
     let name = ArchiveName::of(path).ok().filter(|_| !path.exists());
     let elsewhere =

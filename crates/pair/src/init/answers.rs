@@ -32,13 +32,13 @@ pub struct Answers {
     pub vote_account: Pubkey,
     /// The authorized voters other than the identity.
     pub voters: Vec<PathBuf>,
-    /// The reason for each of the old validator's authorized voters whose key file cannot be read here.
+    /// One error message for each authorized voter of the old validator whose key file cannot be read here.
     pub missing_voters: Vec<String>,
     pub cluster: Cluster,
     pub old_validator: OldValidator,
     pub failover: Option<FailoverMode>,
     pub disks: Disks,
-    /// The files named in the old validator's flags that both new validators get, by their name in /etc/tandem.
+    /// The old validator's files to copy to both new validators, each as its name in /etc/tandem and its source.
     pub copied: Vec<(String, PathBuf)>,
     /// Notes for the operator on how the old validator's flags were used, and which values were filled in.
     pub notes: Vec<String>,
@@ -53,7 +53,7 @@ pub enum Etcd {
 
 /// The location of the previous validator, from which `pair/migrate` takes the vote history.
 pub struct OldValidator {
-    /// The host on which the identity has voted before, if the operator has said that it has.
+    /// The host of the validator that the pair replaces, if the operator says that the identity has voted before.
     pub host: Option<String>,
     pub ledger: String,
     /// The old validator's `--tower` folder, or an empty string.
@@ -207,7 +207,7 @@ fn unusable(old: &OldFlags, flag: &str, failure: &Failure) -> Failure {
         .remedy(format!("copy the key file to this machine, and give it with {flag} FILE"))
 }
 
-/// Returns the authorized voters' key files, and the reason for each voter of the old validator that is left out.
+/// Returns the authorized voters' key files, and an error for each voter of the old validator with an unreadable key.
 fn voters(
     args: &PairInitArgs,
     old: &OldFlags,
@@ -253,7 +253,7 @@ fn voters(
     Ok((keys.into_iter().map(|voter| voter.path).collect(), missing))
 }
 
-/// Finds the files of `--staked-nodes-overrides`, which a machine other than the old one would lack.
+/// Finds the old validator's `--staked-nodes-overrides` files, so that they can be copied to both new validators.
 fn stake_overrides(old: &OldFlags, notes: &mut Vec<String>) -> Vec<(String, PathBuf)> {
     let named = old.values("staked-nodes-overrides");
     let found = named.iter().map(|path| absolute(Path::new(&old.locate(path)))).collect::<Result<Vec<_>, _>>();
@@ -333,7 +333,7 @@ fn key(text: &str) -> Result<Key, Failure> {
     Ok(Key { path: absolute(&path)?, address })
 }
 
-/// Returns the absolute path of an existing file, for a link that must work from any folder.
+/// Returns the absolute path of an existing file, with `~` and symbolic links resolved.
 fn absolute(path: &Path) -> Result<PathBuf, Failure> {
     let resolved = expand_home(&path.to_string_lossy()).canonicalize();
     resolved.map_err(|error| Failure::usage(format!("{}: {error}", path.display())).remedy("check that path"))

@@ -22,7 +22,7 @@ impl Asker {
         Self { input, has_waiting_input, unused: None, has_asked: false }
     }
 
-    /// Behaves like a terminal into which these lines were piped.
+    /// Creates a prompter that reads its answers from `lines`, as if they were piped into a terminal.
     pub fn piped(lines: &str) -> Self {
         let input: Box<dyn BufRead> = Box::new(io::Cursor::new(lines.to_owned()));
         Self { input: Some(input), has_waiting_input: || true, unused: None, has_asked: false }
@@ -58,7 +58,7 @@ impl Asker {
         Err(last)
     }
 
-    /// Prompts for a value that is unusable in the old validator's flags. Without an answer, `why` is the error.
+    /// Prompts for a replacement of an unusable flag value of the old validator. Fails with `why` without an answer.
     pub fn ask_again<T>(
         &mut self,
         why: Failure,
@@ -92,8 +92,8 @@ impl Asker {
         self.optional(question, parse)
     }
 
-    /// Returns the next piped line if it answers a question that the old validator's flags have made unnecessary.
-    /// Earlier releases always asked those questions, and answers that were prepared for them still count.
+    /// Consumes the next piped answer if `parse` accepts it, without prompting. Earlier releases also asked for values
+    /// that the old validator's flags now supply, so scripts written for them still pipe in those answers.
     pub fn piped_ahead<T>(&mut self, parse: impl Fn(&str) -> Result<T, Failure>) -> Option<T> {
         if self.unused.is_none() && self.input.is_some() && (self.has_waiting_input)() {
             self.unused = self.read_line();

@@ -65,7 +65,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Asks for known validators if there are none, and warns if that stays so.
+    /// Prompts for `--known-validator` keys if none are set, and adds a warning to `notes` if none are entered.
     pub fn ask_for_known_validators(&mut self, asker: &mut Asker, notes: &mut Vec<String>) {
         if self.known_validators.is_empty() {
             let question = "Identities of validators whose snapshots you trust, separated by spaces [none]";

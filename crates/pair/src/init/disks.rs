@@ -1,5 +1,5 @@
-//! Collects the folders and the dashboard's port for `pair init`. These questions come after all others, so that
-//! answers which were prepared for an earlier version keep their meaning.
+//! Prompts for the validator's data folders and dashboard port in `pair init`. These questions come last, so that
+//! answers piped in by a script for an earlier release still match their questions.
 
 use {
     super::{asker::Asker, old_flags::OldFlags},

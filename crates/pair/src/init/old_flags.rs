@@ -20,7 +20,7 @@ pub struct OldFlags {
     pub file: PathBuf,
     /// The old validator's flag values, by each flag's canonical name.
     pub table: Table,
-    /// True if the old validator served no JSON-RPC. The port that the pair needs then gets only the minimal methods.
+    /// Whether the old validator served no JSON-RPC. The new validators then serve only the minimal RPC methods.
     pub had_no_rpc: bool,
     pub notes: Vec<String>,
 }

@@ -165,7 +165,7 @@ impl Settings {
         }
     }
 
-    /// Returns the flag to add: with the `given` value, or with `default` unless the old validator's value is kept.
+    /// Returns the flag `name` set to `given`, else to `default`. Returns `None` if its old value is kept instead.
     fn choose(&mut self, name: &str, given: Option<Value>, default: Value, why: &str) -> Option<(String, Value)> {
         let Some(given) = given else {
             if self.kept.contains_key(name) {
@@ -180,7 +180,7 @@ impl Settings {
         Some((name.to_owned(), given))
     }
 
-    /// Returns the first port from `first` on that is not next to one of the old validator's TCP ports.
+    /// Returns the lowest port from `first` on that differs by at least 2 from each port in the old validator's flags.
     fn free_port(&self, first: i64) -> i64 {
         let names = [
             "gossip-port",
@@ -199,7 +199,7 @@ impl Settings {
 }
 
 impl Machine<'_> {
-    /// Translates the old validator's `HOST` or `HOST:PORT` to this machine's, or returns `None` if that is unknown.
+    /// Rewrites an address flag of the old validator for this machine. Returns `None` if the new address is unknown.
     fn own_address(&self, name: &str, text: &str) -> Option<String> {
         let has_port = name.starts_with("public-") || name == "pair-address";
         let (host, port) = text.rfind(':').filter(|_| has_port).map_or((text, ""), |colon| text.split_at(colon));

@@ -1,5 +1,5 @@
-//! Derives etcd's heartbeat and election timeout from the distance between its members and the speed of their disks.
-//! The identity does not vote while etcd elects a leader, so the timeout is as short as those two allow.
+//! Derives etcd's heartbeat and election timeout from the round trip between its members and their disk latency. The
+//! validator cannot vote while etcd elects a leader, so the timeout is as short as network and disks allow.
 
 use std::{
     fs::{self, File},
@@ -18,7 +18,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Derives etcd's timing from `round_trip_ms`. On one of `hosts`, it can measure that and the disk of `folder`.
+    /// Derives etcd's timing from network and disk latency. If this machine is one of `hosts`, it measures the disk
+    /// under `folder`, and also the round trip unless `round_trip_ms` is given.
     pub fn choose(round_trip_ms: Option<u64>, hosts: &[&str], folder: &Path) -> Self {
         let is_member = hosts.iter().any(|host| is_this_machine(host));
         let measure = || hosts.iter().map(|host| round_trip(host)).collect::<Option<Vec<u64>>>()?.into_iter().max();
@@ -33,7 +34,7 @@ impl Timing {
         }
     }
 
-    /// Computes etcd's election timeout: two round trips, a write on each disk, and a base for a TCP retransmission.
+    /// Computes an etcd election timeout that allows for two round trips, slow disk writes and a TCP retransmission.
     fn new(round_trip_ms: u64, sync_ms: Option<u64>) -> Self {
         let needed = BASE_MS + round_trip_ms * 5 / 2 + 4 * sync_ms.unwrap_or(0).saturating_sub(FAST_SYNC_MS);
         let disk = sync_ms.map_or(String::new(), |ms| format!(", and a synced write takes {ms} ms here"));
@@ -60,7 +61,7 @@ fn is_this_machine(host: &str) -> bool {
     }
 }
 
-/// Returns the fastest of three TCP handshakes with etcd's peer port, in milliseconds. A refusal takes as long.
+/// Measures the round trip to `host` in ms, as the fastest of three TCP connection attempts, accepted or refused.
 fn round_trip(host: &str) -> Option<u64> {
     let address = (host, PEER_PORT).to_socket_addrs().ok()?.next()?;
     let handshake = |_| {
@@ -94,9 +95,9 @@ fn millis(span: Duration) -> u64 {
 }
 
 const BASE_MS: u64 = 400;
-/// etcd's own guidance for a disk is a synced write within this time.
+/// The fsync latency that etcd recommends as a limit. A slower disk gets a longer election timeout.
 const FAST_SYNC_MS: u64 = 10;
-/// The election timeout without a measurement. It suits machines that are up to 320 ms apart.
+/// etcd's election timeout if the round trip between its members is unknown. It suits round trips up to 320 ms.
 const UNMEASURED_MS: u64 = 1_200;
 /// The longest election timeout. etcd waits up to twice this, which must fit into the --etcd-write-timeout of 5 s.
 const ELECTION_MAX_MS: u64 = 2_000;

@@ -18,7 +18,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The validator's startup check of its flags. The binary supplies it, because it builds a node's configuration.
+/// The function that checks a validator's flags at startup. The `validator` binary passes it to this crate.
 pub type StartCheck = fn(&Cli) -> Result<(), Failure>;
 
 /// Validates a machine's configuration folder, as far as that is possible where `pair init` runs.
@@ -43,7 +43,8 @@ pub fn on_machine(folder: &Path, check: StartCheck) -> Result<(), Failure> {
     })
 }
 
-/// Reads the validator flags in `folder`, with paths into it and no host names. Also returns their bind addresses.
+/// Parses the `validator.toml` in `folder`, and returns its flags and bind addresses. Paths in /etc/tandem are
+/// redirected to `folder`, and host names are replaced with a placeholder so that no DNS is needed.
 fn read(folder: &Path) -> Result<(Cli, Vec<(String, IpAddr)>), Failure> {
     let words = expand(vec!["validator".into(), "--config".into(), folder.join("validator.toml").into()])?;
     let mut bound = Vec::new();

@@ -71,8 +71,8 @@ pub fn rollback(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     install(&mut change, Package { wanted: PREVIOUS, replaced: "newer" }, args)
 }
 
-/// Returns the package that each machine either has installed or has saved. After half an upgrade or half a rollback,
-/// that is the one which the other machine runs.
+/// Returns the Tandem package to roll back to, which every machine must have either installed or saved. After an
+/// interrupted upgrade or rollback, one machine runs this package and the other has a saved copy.
 fn rollback_target(packages: &[(String, String)]) -> Option<&str> {
     let saved = packages.iter().map(|(_, saved)| saved).filter(|saved| !saved.is_empty());
     let common = saved.filter(|id| packages.iter().all(|(installed, saved)| [installed, saved].contains(id)));

@@ -1,4 +1,4 @@
-//! `validator pair drill`: proves automatic failover and the notifications on the real pair.
+//! `validator pair drill`: kills the voting validator, to check that the standby takes over and notifications arrive.
 
 use {
     super::handover::report_cost,

@@ -1,4 +1,4 @@
-//! `validator pair explain`: shows the cause and the cost of one failover, with both machines' logs around it.
+//! `validator pair explain`: shows a failover's cause, the votes and blocks it missed, and both machines' logs.
 
 use {
     crate::{folder::Folder, machines::Machines, output::Output},

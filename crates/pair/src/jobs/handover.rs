@@ -56,7 +56,7 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
     Ok(())
 }
 
-/// Waits until the slots around the takeover of `term` are finalized, and prints the votes and blocks that it cost.
+/// Prints the votes and blocks missed in the takeover that began `term`, once the slots around it are finalized.
 pub fn report_cost(machines: &mut Machines, term: u64, out: &mut Output) {
     let (began, mut cost) = (Instant::now(), None);
     let is_recorded = machines.0.iter().any(|remote| remote.changes.is_some());

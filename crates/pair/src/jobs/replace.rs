@@ -41,7 +41,7 @@ pub fn replace(name: &str, with: &str, args: &ChangeArgs, out: &mut Output) -> R
     Change::begin(folder, &[], Scope::Apply, out)?.run(args.dry_run)
 }
 
-/// Returns whether the folder still needs the new machine entered. A blank machine at the old address counts as new.
+/// Returns whether `old` has yet to be replaced in the pair's configuration. A wiped machine may replace itself.
 fn needs_edit(folder: &Folder, old: &Machine, place: &str, host: &str) -> Result<bool, Failure> {
     if old.place != place || old.host() != host || old.is_lost {
         return Ok(true);
@@ -53,8 +53,8 @@ fn needs_edit(folder: &Folder, old: &Machine, place: &str, host: &str) -> Result
     Ok(!facts.digests.contains_key("/etc/etcd/member.pem"))
 }
 
-/// Swaps the machine in the pair's folder. The file `retired` is written first and `machines` last, so that an
-/// interrupted edit is noticed and can be repeated.
+/// Replaces the machine `old` in the pair's configuration folder. The file `retired` is written first and the file
+/// `machines` last, so that an interrupted edit is noticed and can be repeated.
 fn edit(folder: &mut Folder, old: &Machine, place: &str, host: &str) -> Result<(), Failure> {
     let (name, old_host) = (&old.name, old.host());
     let is_gone = old.is_lost || old_host == host;

@@ -1,8 +1,8 @@
-//! `validator pair rescue`: resumes voting on the last machine, after the other two are lost.
+//! `validator pair rescue`: resumes voting on one validator after the other two machines, and etcd's quorum, are lost.
 //!
-//! The survivor gets a new etcd cluster with new certificates, so its validator cannot connect until the end. The keys
-//! are read from a copy of the old member's data, and that data itself is never changed. Nothing can fence the other
-//! two machines, so the chain must show that the identity is silent, and the operator must agree to wipe them.
+//! The survivor gets a new etcd cluster with new certificates, so its validator cannot connect until the rescue ends.
+//! The vote history is read from a copy of the old etcd member's data. Nothing can stop the lost machines from signing,
+//! so the chain must show no recent vote of the identity, and the operator must agree to wipe them.
 
 use {
     crate::{
@@ -36,7 +36,7 @@ use {
 struct Journal {
     survivor: String,
     old_data_dir: String,
-    /// The last slot in which the rebuilt vote store forbids votes, once that store is complete.
+    /// The slot up to which the rebuilt vote store forbids votes, or `None` until the store has been rebuilt.
     closed: Option<Slot>,
 }
 
@@ -227,7 +227,7 @@ fn build_store(survivor: &mut Remote, old_data_dir: &str, out: &mut Output) -> R
     Ok(closed)
 }
 
-/// Finds the identity's keys in etcd. If they exist under several genesis hashes, the newest counts.
+/// Locates the identity's vote store among etcd's entries. Of several genesis hashes, it picks the last one used.
 fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<VoteStoreConfig, Failure> {
     let address = |text: &Option<String>| text.as_ref()?.parse::<Pubkey>().ok();
     let identity = address(&node.pair_identity).ok_or_else(not_following)?;
@@ -248,7 +248,7 @@ fn find_identity(entries: &[KeyValue], node: &NodeStatus) -> Result<VoteStoreCon
     })
 }
 
-/// Gives the surviving validator new certificates, lifts the vote store's quarantine, and waits for a landed vote.
+/// Connects the surviving validator to the rebuilt vote store, makes it accept that store, and awaits a landed vote.
 fn resume_voting(survivor: &mut Remote, closed: Slot, out: &mut Output) -> Result<(), Failure> {
     out.line_for(&survivor.machine.name.clone(), PLAN[3]);
     survivor.run(&["staged", "install_validator"])?;
@@ -299,5 +299,5 @@ const SILENT_SLOTS: Slot = 32;
 const KEYS_MAX: u32 = 100_000;
 const RETRY_EVERY: Duration = Duration::from_millis(300);
 const WAIT_MAX: Duration = Duration::from_secs(60);
-/// The timeout under Tower BFT, where a rescue twice waits 512 slots for the lockouts of lost votes.
+/// The timeout for voting to resume. Under Tower BFT a rescue twice waits 512 slots for unknown lockouts to expire.
 const TOWER_WAIT_MAX: Duration = Duration::from_secs(900);

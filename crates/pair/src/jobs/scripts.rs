@@ -1,4 +1,4 @@
-//! The commands behind the folder's scripts `install`, `copy` and `check`. They exit with 1 after any failure.
+//! Implements the scripts `install`, `copy` and `check` in a pair's configuration folder. Any failure exits with 1.
 
 use {
     crate::{

@@ -51,8 +51,8 @@ impl State {
         }))
     }
 
-    /// Removes replaced members, and restarts the others for new settings. Both wait until the validators have their
-    /// new endpoints and certificates, and until the replaced validator has stopped.
+    /// Plans to remove replaced etcd members, and to restart those with changed settings. Both steps wait until the
+    /// validators use the new endpoints and certificates, and until the replaced validator has stopped.
     pub(super) fn clean_etcd(&self) -> Option<Decision> {
         let is_free = self.members.is_none() && (self.votes != Votes::Count || self.scope == Scope::Reinstall);
         let may_disturb = is_free || self.are_validators_prepared();
@@ -113,7 +113,7 @@ impl State {
         self.members.iter().flatten().find(|member| member.machine == Some(index) && !self.is_obsolete(member))
     }
 
-    /// Returns whether a member was replaced or wiped. Without its Raft state, it must join as a new member.
+    /// Returns whether an etcd member must be removed, because its machine was replaced or has lost its Raft data.
     fn is_obsolete(&self, member: &Member) -> bool {
         let is_wiped = |(index, etcd): (usize, &Etcd)| member.machine == Some(index) && !etcd.has_data;
         member.is_replaced || member.has_started && self.own_etcds().any(is_wiped)

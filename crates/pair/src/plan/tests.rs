@@ -50,7 +50,7 @@ fn member(state: &mut State, index: usize) -> &mut Member {
     &mut state.members.as_mut().unwrap()[index]
 }
 
-/// Puts a blank machine in the place of one, with the changes that `pair replace` makes to the folder.
+/// Changes the planner's `state` as `pair replace` would when it swaps machine `index` for a blank one.
 fn replace(state: &mut State, index: usize, is_alive: bool) {
     let mut old = Machine { is_retired: true, ..state.machines[index].clone() };
     if !is_alive {

@@ -1,5 +1,5 @@
-//! Plans the steps that concern the validators. The voting one is never restarted. It hands the identity over first,
-//! and stays as it is until the chain shows that its successor's votes count.
+//! Plans updates and restarts of a pair's validators. A validator is never restarted while it votes: it first hands the
+//! identity to the standby, and is not changed until the standby's votes land on chain.
 
 use super::{Decision, Role, Scope, Service, State, Step, Validator, Votes, Wait};
 
@@ -96,7 +96,7 @@ impl State {
         }
     }
 
-    /// Returns true if etcd may begin to refuse old certificates, and old members may go.
+    /// Returns whether all validators use their new settings, so that etcd may drop old certificates and members.
     pub(super) fn are_validators_prepared(&self) -> bool {
         let is_prepared = |it: &Validator| {
             it.files.is_empty() && (it.service != Service::Running || it.reloadable.is_empty() && !self.is_outdated(it))
@@ -111,7 +111,7 @@ impl State {
         self.scope == Scope::Apply && validator.service == Service::Running && needs_restart
     }
 
-    /// Returns the validators that stay in the pair, with the index of each one's machine.
+    /// Returns the validators that are not being replaced, with the index of each one's machine.
     pub fn own_validators(&self) -> impl Iterator<Item = (usize, &Validator)> {
         let own = self.machines.iter().enumerate().filter(|(_, machine)| !machine.is_retired);
         own.filter_map(|(index, machine)| Some((index, machine.validator.as_ref()?)))

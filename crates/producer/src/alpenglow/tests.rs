@@ -11,7 +11,7 @@ fn allowed() -> Run {
     Run::of(Leader::alpenglow())
 }
 
-/// Returns a leader that is producing slot 8 on slot 7, and has claimed slot 9.
+/// Returns a leader that is producing slot 8 with parent 7, and has reserved slot 9 in the vote store.
 fn producing() -> Run {
     let mut run = allowed();
     run.at(0, ready(8, 7), "claim 8");

@@ -5,7 +5,7 @@ use {
 };
 
 const SLEEP: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: None, ns_per_slot: 40_000_000 };
-/// Parameters with hashing, which give slots of 40 ms and ticks of 10 ms after the 50 ms adjustment.
+/// PoH parameters for 100 hashes per tick. The pacer shortens a slot by 50 ms, which leaves 4 ticks of 10 ms.
 const HASHING: BlockParams = BlockParams { ticks_per_slot: 4, hashes_per_tick: Some(100), ns_per_slot: 90_000_000 };
 
 fn at(ms: u64) -> MonoTime {
@@ -135,7 +135,7 @@ fn entries(ticks: &[PacedTick]) -> Vec<Entry> {
 }
 
 proptest! {
-    /// The block satisfies the tick rules for any timing of `poll` and `record`.
+    /// However `poll` and `record` are timed, the block's ticks and PoH hashes pass verification.
     #[test]
     fn every_block_verifies(
         hashes in prop_oneof![Just(None), (2u64..40).prop_map(Some)],

@@ -1,5 +1,5 @@
-//! Tracks a block's budget. The protocol limits compute units in total and for each written account, allocated bytes
-//! and entry bytes. Our own limits on copied account data let other validators replay the block in time.
+//! Tracks a block's use of the protocol's limits: compute units in total and per written account, allocated bytes and
+//! entry bytes. We also limit the account data that execution copies, so that others can replay the block in time.
 
 use {
     super::{Limit, Unit},
@@ -14,7 +14,7 @@ pub struct BlockLimits {
     pub alloc_bytes: u64,
     pub entry_bytes: u64,
     pub copied_bytes: u64,
-    /// The most account data that one account's writers may copy, as they run serially. It is at most `copied_bytes`.
+    /// The part of `copied_bytes` allowed for transactions that write the same account, as these must run serially.
     pub account_copied_bytes: u64,
 }
 
@@ -102,7 +102,7 @@ impl CostTracker {
         busiest
     }
 
-    /// Returns the written account whose limit on copied account data `unit` exceeds, or `Some(None)` for the block's.
+    /// Returns which limit on copied account data `unit` would exceed: an account's, or the block's as `Some(None)`.
     pub fn copy_limit_hit(&self, unit: &Unit) -> Option<Option<Pubkey>> {
         let BlockLimits { copied_bytes, account_copied_bytes, .. } = self.limits;
         self.copies(unit).find_map(|(key, bytes)| {
@@ -111,8 +111,8 @@ impl CostTracker {
         })
     }
 
-    /// Returns the copied account data to charge to the block (`None`) and each written account. It is capped at an
-    /// account's limit, so that a larger transaction or bundle can still run first.
+    /// Returns the bytes of copied account data to charge to the block (`None`) and to each account that `unit` writes.
+    /// The charge is capped at the per-account limit, because a larger transaction could otherwise never run.
     fn copies<'a>(&self, unit: &'a Unit) -> impl Iterator<Item = (Option<Pubkey>, u64)> + use<'a> {
         let bytes = unit.copied_bytes.min(self.limits.account_copied_bytes);
         let keys = [None].into_iter().chain(unit.writes.iter().copied().map(Some));

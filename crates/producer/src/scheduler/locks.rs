@@ -57,7 +57,7 @@ impl Locks {
     }
 }
 
-/// The accounts that higher-priority transactions wait for, which are kept from others while one batch is chosen.
+/// The accounts that blocked transactions wait for. Lower-priority transactions may not lock them in the next batch.
 #[derive(Default)]
 pub(super) struct Reservations {
     /// The reserved accounts, each with whether it is to be written.
@@ -71,7 +71,7 @@ impl Reservations {
         self.accounts.get(key).is_some_and(|is_to_be_written| is_written || *is_to_be_written)
     }
 
-    /// Reserves a blocked transaction's accounts against lower priorities, if it is the first in its waiting `group`.
+    /// Keeps lower-priority transactions off a blocked transaction's accounts. Only one per `group` may reserve them.
     pub fn reserve(&mut self, unit: &Unit, group: Group) {
         if self.groups.len() < RESERVING_UNITS_MAX && self.groups.insert(group) {
             self.accounts.extend(unit.writes.iter().map(|key| (*key, true)));
@@ -80,5 +80,6 @@ impl Reservations {
     }
 }
 
-/// The most waiting transactions that may reserve accounts. Otherwise a chain of conflicts would stall the queue.
+/// The most blocked transactions that may reserve their accounts. A reservation blocks further transactions, which
+/// reserve accounts in turn, so without a limit the whole queue could stall.
 const RESERVING_UNITS_MAX: usize = 64;

@@ -1,7 +1,7 @@
-//! Keeps conflicting bundles and BAM batches in the order of their arrival, by replay's dependency graph.
+//! Runs conflicting bundles and BAM batches in arrival order, using the same kind of dependency graph as replay.
 //!
-//! Each has its turn once all earlier ones that it conflicts with are committed or dropped. One that is dropped before
-//! its turn stays in the graph until then, because later ones wait for earlier ones through it.
+//! A bundle may run once all earlier conflicting ones are committed or dropped. A bundle dropped while it waits stays
+//! in the graph, because its node makes later bundles wait for the earlier ones.
 
 use {
     super::{IS_HELD, Scheduler, queue::Group},

@@ -1,9 +1,9 @@
-//! Frees a block's compute units evenly, so that cheap transactions do not fill it before dearer ones and bundles come.
+//! Releases a block's compute units gradually, so that cheap transactions do not fill it before better ones arrive.
 
 use std::time::Duration;
 
-/// Returns how much of the cost `limit` a block may have used `elapsed` after its start, if it lasts `block_time`.
-/// `fill_time` is the operator's time to release the whole limit, and zero turns pacing off.
+/// Returns how many of its `limit` compute units a block may have used `elapsed` after its start. All are available
+/// after `fill_time`, which defaults to 3/4 of `block_time`. A `fill_time` of zero turns pacing off.
 pub fn paced_cost(limit: u64, elapsed: Duration, block_time: Duration, fill_time: Option<Duration>) -> u64 {
     // The last part of the time is left for the workers to catch up, so that pacing never leaves a block half empty.
     let fill_time = fill_time.map_or(block_time * 3 / 4, |chosen| chosen.min(block_time * 7 / 8));
@@ -11,7 +11,7 @@ pub fn paced_cost(limit: u64, elapsed: Duration, block_time: Duration, fill_time
     share.and_then(|share| u64::try_from(share).ok()).filter(|share| *share < limit).unwrap_or(u64::MAX)
 }
 
-/// A block starts with this much time's worth of paced compute units, so that the workers can begin at once.
+/// The time added to a block's age when its compute units are paced, so that some are available from its start.
 const HEAD_START: Duration = Duration::from_millis(5);
 
 #[cfg(test)]

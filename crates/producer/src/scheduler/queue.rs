@@ -1,4 +1,4 @@
-//! Keeps one queue's waiting transactions or bundles in scheduling order, and hides blocked ones from scans.
+//! A priority queue of waiting transactions or bundles, which lets the scheduler skip most of the blocked ones.
 
 use {
     super::Unit,
@@ -25,8 +25,8 @@ impl Rank {
     }
 }
 
-/// A group of transactions or bundles that are blocked for the same reason, so that only its best one is retried. A
-/// size class is the binary logarithm of a size: a large one that does not fit must not hide a small one that does.
+/// A reason why transactions or bundles are blocked. The scheduler retries only the highest-priority one per reason.
+/// The `_class` fields (log2 of a size) split the groups, so that a small transaction is not stuck behind a large one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Group {
     /// Transactions or bundles that need an account that was locked or at its cost limit.
@@ -35,7 +35,7 @@ pub(super) enum Group {
     Block { cost_class: u32 },
     /// Transactions or bundles that allocate more account data than the block had room for.
     Allocation { bytes_class: u32 },
-    /// Transactions or bundles whose execution copies more account data than the block, or account `key`, had left.
+    /// Transactions or bundles that would exceed the limit on copied account data of account `key`, or of the block.
     Copying { key: Option<Pubkey>, bytes_class: u32 },
     /// Transactions or bundles that the bank refused in the block with this number.
     RefusedBy { block: u64 },

@@ -83,8 +83,8 @@ impl Scheduler {
         (ids, Pause::Idle)
     }
 
-    /// Returns what blocks a transaction or bundle. It stays in its waiting group while that reason holds, because the
-    /// rest of the group would otherwise have to follow it one by one.
+    /// Returns why a transaction or bundle cannot run now. The reason that blocked it before is preferred, because a
+    /// new reason moves it to another waiting group, and the scan would then move the rest of its old group too.
     fn obstacle(&self, entry: &Entry, costs: &CostTracker, reservations: &Reservations) -> Option<Obstacle> {
         let Entry { unit, group, .. } = entry;
         let cost_class = size_class(unit.cost);
@@ -127,8 +127,8 @@ fn size_class(size: u64) -> u32 {
     size.max(1).ilog2()
 }
 
-/// The most account data that one batch copies. That takes a few milliseconds, and stays in memory until the commit.
+/// The most account data that one batch may copy, because copying takes time and holds memory until the commit.
 const BATCH_COPIED_BYTES_MAX: u64 = 4 << 20;
-/// The most transactions or bundles that one scan sets aside or drops, which takes about half a millisecond.
+/// The most blocked or dropped transactions and bundles that one queue scan handles, to keep it to about 0.5 ms.
 const MOVES_PER_SCAN_MAX: usize = 1_024;
 const IS_OPEN: &str = "invariant: queues are scanned only while a block is open";

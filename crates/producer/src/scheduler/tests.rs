@@ -29,7 +29,7 @@ fn key(number: u8) -> Pubkey {
     Pubkey::new_from_array([number; 32])
 }
 
-/// Returns a transaction to schedule. All cost 99, so that `reward` alone decides their order.
+/// Returns a transaction to schedule. Each costs 99 compute units, so that `reward` alone decides its priority.
 fn unit(id: u64, reward: u64, writes: &[u8], reads: &[u8]) -> Unit {
     let mut hash = [0; 32];
     hash[..8].copy_from_slice(&id.to_le_bytes());

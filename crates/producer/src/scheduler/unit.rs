@@ -147,7 +147,7 @@ impl Unit {
     }
 }
 
-/// Returns the reward per cost in millionths, so that cheap transactions differ too. The formula is agave's.
+/// Returns a transaction's priority by agave's formula: reward per compute unit, times a million to keep precision.
 pub fn priority(reward: u64, cost: u64) -> u64 {
     u64::try_from(u128::from(reward) * 1_000_000 / (u128::from(cost) + 1)).unwrap_or(u64::MAX)
 }
@@ -181,11 +181,11 @@ pub enum DropReason {
     TooCostly,
     /// A later vote of the same vote account, or a better-paying transaction with the same nonce, has arrived.
     Superseded,
-    /// A transaction other than the leader's own crank names Jito's tip payment program.
+    /// The transaction uses Jito's tip payment program, which only the leader's own tip transaction may do.
     TipProgram,
-    /// A replayed block has the transaction.
+    /// The transaction is already in a block that this node has replayed.
     Processed,
-    /// The fee payer's balance is needed for its better-paying transactions.
+    /// The fee payer cannot pay for this transaction on top of its queued transactions of higher priority.
     Unpaid,
     /// A BAM batch exceeds what is left of this block limit.
     NoRoom(Limit),

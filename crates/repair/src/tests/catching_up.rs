@@ -191,7 +191,7 @@ impl Run {
     }
 }
 
-/// Runs the simulation, and checks the requests per shred and the time against their limits.
+/// Simulates catching up by repair. Asserts at most `asked_max` requests per missing shred, and at most `ms_max` ms.
 fn check(world: World, asked_max: f64, ms_max: u64) {
     let Outcome { asked, ms } = Run::new(world).play();
     eprintln!("{asked:.3} questions a shred, {ms} ms");
@@ -225,7 +225,7 @@ fn a_line_that_loses_one_in_ten() {
     check(World { lost: 10, delay: 400, ..GOOD }, 1.4, 20_000);
 }
 
-/// A packet loss of 15 or 25 % in each direction fails 28 or 44 % of the repair requests.
+/// Repair keeps up when 28 % or 44 % of its requests fail, which results from 15 % or 25 % packet loss each way.
 #[test]
 fn a_distant_peer_on_a_line_with_heavy_steady_loss() {
     let distant = World { delay: 150, dead: 3, ..GOOD };
@@ -233,7 +233,7 @@ fn a_distant_peer_on_a_line_with_heavy_steady_loss() {
     check(World { lost: 44, ..distant }, 2.0, 6_000);
 }
 
-/// These network paths lose packets from congestion, one with a long queue and one with almost none.
+/// The repair client must send fewer requests on a congested path, whether that queues packets for 300 ms or 20 ms.
 #[test]
 fn a_full_line_is_not_flooded() {
     let narrow = World { delay: 150, dead: 3, answers_per_second: 500, ..GOOD };
@@ -248,7 +248,7 @@ fn a_peer_that_never_answers() {
     check(World { dead: 3, ..GOOD }, 1.2, 4_500);
 }
 
-/// More requests slow these peers down, and slower responses must not cause more requests.
+/// When overloaded peers respond slowly, the repair client must not add to their load by repeating its requests.
 #[test]
 fn busy_peers() {
     check(World { answers_per_second: 500, ..GOOD }, 1.2, 10_000);

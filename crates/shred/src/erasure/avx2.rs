@@ -1,7 +1,7 @@
-//! Multiplies 32 shards by a matrix over GF(2^8) with AVX2.
+//! Multiplies 32 erasure shards by a matrix over GF(2^8) with AVX2, for Reed-Solomon recovery.
 //!
-//! The library multiplies one shard at a time, so it splits the bytes into nibbles and stores the sum for every factor.
-//! Here the shards are split once, and the sums stay in registers.
+//! The Reed-Solomon library splits a shard's bytes into nibbles and writes a partial sum to memory for every matrix
+//! element. This code is faster because it splits each shard once and keeps the sums in registers.
 
 use {
     super::{BLOCK_BYTES, HALF, Rows},

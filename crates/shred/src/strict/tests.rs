@@ -17,7 +17,7 @@ fn faulty_set(fault: Fault, bytes: usize, last: bool) -> Vec<Shred> {
     fault.apply(&batch(bytes, last), |root| leader().sign_message(root.as_ref()))
 }
 
-/// Returns selections from a set's 64 shreds: the data shreds, the coding shreds, all, and random ones of 32 or more.
+/// Returns subsets of a FEC set to recover from: its data shreds, its coding shreds, all 64, and 32 or more at random.
 fn selections(set: &[Shred], rng: &mut SmallRng) -> Vec<Vec<Shred>> {
     let random = [32, 32, 33, 40, 63].map(|count| {
         let mut shuffled = set.to_vec();

@@ -1,5 +1,5 @@
-//! Produces the blocks of the other validators. Some are late, some stop within their window, and some equivocate. The
-//! identity's own windows belong to the pair (`lead.rs`) and to its twin.
+//! Produces the blocks of the other validators in the simulated Alpenglow cluster. Some leaders are late, some stop
+//! within their leader window, and some send duplicate blocks. Our own machines' blocks come from `lead.rs`.
 
 use {
     super::{TWIN, key_of},
@@ -19,7 +19,7 @@ impl World {
         if self.profile.leads(slot) { TWIN } else { window as usize % OTHERS }
     }
 
-    /// Handles `ParentReady` for the window at `first`, and produces its blocks if `other` is the leader.
+    /// Produces the blocks of the leader window that starts at slot `first`, if validator `other` is its leader.
     pub(super) fn lead_window(&mut self, other: usize, first: Slot) {
         if self.leader(first) != other {
             return;

@@ -1,4 +1,4 @@
-//! Simulates machines without any vote history: all replaced at once, or started while another node votes as us.
+//! Simulates a pair that starts without vote history, after losing all machines or while a rogue node uses our keys.
 
 use {
     crate::{
@@ -17,7 +17,7 @@ use {
 };
 
 impl World {
-    /// Destroys all machines and etcd. The votes that reached the cluster still count.
+    /// Destroys all our machines and etcd. Later votes must still not conflict with those that reached the cluster.
     pub fn lose_all(&mut self) {
         if self.healed_at.is_some() {
             return;
@@ -39,7 +39,7 @@ impl World {
         self.oracle.all_lost();
     }
 
-    /// Runs `failover recover --last-vote` if the cluster needs our stake and the vote history is lost or quarantined.
+    /// Runs `failover recover --last-vote` if the cluster needs our stake and our vote history is lost or distrusted.
     pub fn state_last_vote(&mut self, node: usize, known: &Recovery, is_doubted: bool) {
         let Some(votes) = &self.oracle.votes else { return };
         let is_lost = known.unrecorded.is_some() && votes.bound_until().is_none();
@@ -61,12 +61,12 @@ impl World {
         self.post(node, NodeEvent::Voting(FiberInput::Order(VotingInput::Store(command))));
     }
 
-    /// Returns whether a node both reports a new cluster (`is_declared`) and is right that nothing was finalized yet.
+    /// Returns whether a node believes that the cluster is just starting (`is_declared`), and no slot is finalized yet.
     pub fn begins_now(&self, is_declared: bool) -> bool {
         is_declared && self.alpenglow.as_ref().is_some_and(|cluster| cluster.finalized == 0)
     }
 
-    /// Returns whether only a cluster restart helps, because it waits for votes of ours that were lost for good.
+    /// Returns whether the cluster is stuck: it needs our votes in slots where `recover --last-vote` forbade them.
     pub fn needs_restart(&self) -> bool {
         let closed = self.oracle.votes.as_ref().and_then(VoteOracle::closed);
         self.alpenglow.as_ref().is_some_and(|cluster| cluster.is_stated && closed > Some(cluster.finalized))

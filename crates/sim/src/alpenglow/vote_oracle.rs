@@ -1,4 +1,4 @@
-//! Checks every Alpenglow vote that the pair sends, using only the store's history and the rules for conflicting votes.
+//! Checks that each Alpenglow vote we send was first written to the vote store, and conflicts with no earlier vote.
 
 use {
     super::OWN_RANK,
@@ -23,20 +23,20 @@ use {
 
 pub struct VoteOracle {
     keys: Keys,
-    /// The newest head record of the vote history that was checked, with its etcd revision.
+    /// The last checked version of the vote history's summary record in etcd, with its etcd revision.
     head: Option<(HistoryHead, Revision)>,
     /// The process and ownership term that wrote each etcd revision. Revisions repeat after a backup is restored.
     writes: BTreeMap<Revision, Vec<(InstanceId, Term)>>,
-    /// Every vote that was ever in the vote store, and whether a restore has lost it.
+    /// Every vote that was ever in the vote store, and whether restoring an etcd backup has erased it.
     recorded: BTreeMap<Slot, Vec<(Vote, bool)>>,
     released: BTreeMap<Slot, Vec<Vote>>,
     /// The votes that have reached the cluster.
     arrived: HashSet<Vote>,
     /// The votes of a rogue validator that uses our keys. They are not checked.
     elsewhere: BTreeMap<Slot, Vec<Vote>>,
-    /// When a process first heard of a vote of ours that another one had cast.
+    /// By slot, when each of our processes first received a vote that another process had cast with our keys.
     heard: BTreeMap<Slot, Vec<(InstanceId, Vote, Time)>>,
-    /// Whether a conflict with a lost vote is a violation too, because the machines know that the history was lost.
+    /// Whether conflicts even with votes lost from the vote store are violations, as the machines know of the loss.
     is_strict: bool,
 }
 
@@ -59,7 +59,7 @@ impl VoteOracle {
         }
     }
 
-    /// Notes the loss of all machines and etcd. Undelivered votes are forgotten, and the others must be respected.
+    /// Notes the loss of all machines and etcd. Later votes are checked only against those that reached the cluster.
     pub fn all_lost(&mut self) {
         self.is_strict = true;
         self.released.values_mut().for_each(|cast| cast.retain(|vote| self.arrived.contains(vote)));
@@ -111,7 +111,7 @@ impl VoteOracle {
         self.elsewhere.entry(vote.slot()).or_default().push(vote);
     }
 
-    /// Returns the last voted slot if `entry` is the head record of the vote history.
+    /// Returns the last voted slot if the etcd `entry` is the summary record of the Alpenglow vote history.
     pub fn newest_in(&self, entry: &KeyValue) -> Option<Slot> {
         if entry.key == self.keys.votes() { HistoryHead::decode(&entry.value).ok()?.newest } else { None }
     }
@@ -158,7 +158,7 @@ impl VoteOracle {
         self.check_kept(memory, head.closed)
     }
 
-    /// Checks that the vote store still has every recorded vote above `closed`, because a takeover relies on them.
+    /// Checks that no vote above the slot `closed` was deleted from the vote store, because a takeover needs them.
     fn check_kept(&self, memory: &MemoryKv, closed: Slot) -> Result<(), Violation> {
         let missing = self.missing(memory, closed);
         missing.first().map_or(Ok(()), |lost| Err(found("recorded", format!("the record has lost {lost:?}"))))
@@ -199,7 +199,8 @@ impl VoteOracle {
         }
     }
 
-    /// Returns whether a restore lost `earlier`, and the process `by` had not seen that vote when it became active.
+    /// Returns whether the process `by` could not know the vote `earlier`, and so may conflict with it. That is so if
+    /// an etcd restore erased the vote, and `by` had not received it before it began voting at `active_from`.
     fn is_excused(&self, earlier: Vote, by: InstanceId, active_from: Time) -> bool {
         if self.is_strict {
             return false;
@@ -212,7 +213,7 @@ impl VoteOracle {
         is_lost && !self.heard.get(&slot).is_some_and(has_heard)
     }
 
-    /// Checks votes as they are sent. A late send is safe if the process recorded them while it owned the identity.
+    /// Checks that process `by` stored the votes that it sends while it owned the identity, and that none conflicts.
     fn released(&mut self, by: InstanceId, signed: &SignedVotes, active_from: Time) -> Result<(), Violation> {
         let at = signed.at();
         if !self.writes.get(&at.revision).is_some_and(|writes| writes.contains(&(by, at.term))) {

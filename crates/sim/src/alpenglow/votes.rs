@@ -117,7 +117,7 @@ impl World {
         self.votes(node, |driver, now, io| driver.event(now, heard.event(*SIGNATURE), io));
     }
 
-    /// Gives a node's Votor an input from the role driver or the voting driver, as the node's Votor stage does.
+    /// Passes a message from a node's failover or vote-recording logic to its Votor, as the real Votor stage does.
     pub fn votor_take(&mut self, node: usize, input: VoterInput) {
         if let (VoterInput::HistoryOpened { recorded, .. }, Some(process)) = (&input, self.process(node)) {
             process.seen.opened = recorded.newest.max(Some(recorded.closed));

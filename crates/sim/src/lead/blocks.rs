@@ -85,13 +85,13 @@ impl World {
     }
 }
 
-/// Returns an UpdateParent marker: no entries, version 1, kind 2, 41 bytes of data, version 1, and the new parent.
+/// Serializes an UpdateParent marker: 0 entries, marker version 1, kind 2, length 41, payload version 1, and `parent`.
 fn marker(parent: Block) -> Vec<u8> {
     [&[0; 8][..], &[1, 0, 2, 41, 0, 1], &parent.slot.to_le_bytes(), &parent.id.0.to_bytes()].concat()
 }
 
-/// Returns as much of a data shred as the auditor reads: signature, variant (six proof nodes), slot, index, version,
-/// FEC set, the data-complete flag, size and content. The auditor computes the Merkle root itself.
+/// Builds a data shred with only the fields that the duplicate block check (`crates/audit`) reads: signature, variant,
+/// slot, index, shred version, FEC set index, data-complete flag, size and content.
 fn shred(signature: &[u8], slot: Slot, set: u32, content: &[u8]) -> Vec<u8> {
     let mut bytes = signature.to_vec();
     bytes.push(0x96);
@@ -108,5 +108,5 @@ fn shred(signature: &[u8], slot: Slot, set: u32, content: &[u8]) -> Vec<u8> {
 
 /// The number of FEC sets in a simulated block, not counting that of an UpdateParent marker.
 pub const SETS: u32 = 3;
-/// The base of the per-machine numbers that make two machines' blocks for the same slot differ.
+/// The block version of our first machine. Each machine adds its index, so that their blocks for one slot differ.
 const OWN_VERSIONS: u8 = 100;

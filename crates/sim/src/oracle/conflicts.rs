@@ -8,8 +8,9 @@ use {
 };
 
 impl Oracle {
-    /// Checks for conflicting votes (I1) and blocks (I2) with the independent auditor. That sees only towers, so it
-    /// checks each period between vote store losses separately. All votes are then checked against the real forks.
+    /// Checks all sent votes and shreds for lockout violations and duplicate blocks, using `crates/audit`. A tower need
+    /// not continue one that the vote store has lost, so the votes before and after each loss are audited separately. A
+    /// second check compares the lockouts of all votes with the simulated chain's forks.
     pub fn judge(&mut self, chain: &Chain) {
         let released = std::mem::take(&mut self.released);
         let mut from = 0;
@@ -48,8 +49,8 @@ impl Oracle {
         }
     }
 
-    /// Describes a vote that violates an earlier vote's lockout, if there is one. It is excused only if the vote store
-    /// has lost the earlier vote, and the later voter had not seen that vote when it became active.
+    /// Describes a vote that violates an earlier vote's lockout, if there is one. A violation is ignored only if the
+    /// vote store has lost the earlier vote, and the later process had not seen that vote when it began voting.
     fn contradiction(&self, chain: &Chain) -> Option<String> {
         let places: Vec<Option<usize>> = self.casts.iter().map(|cast| chain.find(&cast.block)).collect();
         for (later, at) in self.casts.iter().zip(&places) {

@@ -5,7 +5,7 @@ use {
     tandem_types::{InstanceId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// The FEC sets that each process has signed in each slot. The auditor compares the processes with each other.
+/// The FEC sets that each process has signed in each slot, to detect one process signing two blocks for a slot.
 #[derive(Default)]
 pub struct SignedBlocks(BTreeMap<(InstanceId, Slot), SignedBlock>);
 

@@ -19,7 +19,8 @@ struct ClaimedSlots {
 }
 
 impl SlotClaims {
-    /// Notes a write to the record of reserved leader slots. Fails if it lowers the watermark or frees a used slot.
+    /// Notes a change to the leader slots reserved in the vote store. Fails if the highest slot ever reserved goes
+    /// down, or if a slot that may already have a block is released for another machine to use.
     pub fn written(
         &mut self,
         owner: (Term, InstanceId),

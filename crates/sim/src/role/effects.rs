@@ -1,4 +1,4 @@
-//! Performs the role driver's effects in the simulated world, and shows them to the oracles.
+//! Performs and checks the effects of a simulated node's failover logic, such as claiming the identity or exiting.
 
 use {
     super::Output,

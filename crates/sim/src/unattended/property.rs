@@ -1,8 +1,8 @@
-//! Checks that failover is live and stable. If the vote store answers, a machine could safely vote, and no operator has
-//! stopped voting, then the identity votes within a bounded time. While its votes count, the identity moves to another
-//! machine only on request.
+//! Checks that failover happens when it is needed, and only then. If etcd is up, a machine could safely vote, and no
+//! operator has stopped voting, then the validator must vote within a bounded time. While its votes land, the identity
+//! must move to another machine only on request.
 //!
-//! The checks use what the simulation has done to the machines, and nothing that the machines have concluded.
+//! The checks go by the faults that the simulator has injected, not by the machines' own, possibly wrong, diagnosis.
 
 use {
     crate::{
@@ -15,7 +15,7 @@ use {
 };
 
 pub(super) struct Property {
-    /// The time since which the identity should have voted.
+    /// The time since which no machine has voted, although one could have.
     owed_since: Time,
     /// The time since which the voting machine's votes have been lost, although another machine could vote.
     failing_since: Time,
@@ -27,7 +27,7 @@ pub(super) struct Property {
     all_failed_at: Option<Time>,
     /// For each machine, the last time at which the network dropped its votes or cut it off.
     faulty_at: Vec<Option<Time>>,
-    /// The machine on which an operator has run `validator exit`, and when, until it owns the identity again.
+    /// The machine on which an operator ran `validator exit`, and when. Cleared once it owns the identity again.
     exited: Option<(usize, Time)>,
     /// The cluster's newest block when an operator last asked for a planned handover.
     handover_after: Slot,
@@ -194,13 +194,13 @@ impl World {
 
 /// The longest allowed time without a vote when the vote store shows that no running process owns the identity.
 const SILENT_MAX: Time = 6 * SECOND;
-/// The longest allowed time without a landed vote when only the chain shows that votes are lost. Slots take 400 ms.
+/// The longest allowed time without a landed vote while the voting machine runs but the network drops its votes.
 const FAILING_MAX: Time = 18 * SECOND;
-/// The longest delay between takeovers when no machine's votes land, so that the machines try in turns.
+/// The longest backoff between takeovers when no machine's votes land and the machines take turns trying to vote.
 const RETRY_DELAY_MAX: Time = 32 * SECOND;
 /// The extra time allowed for a failover under Tower BFT, where a lost vote shows only after several more blocks.
 const TOWER_SLACK: Time = 10 * SECOND;
-/// The time after a fault has ended for which the chain still shows missing votes, which justify a takeover.
+/// How long after a fault a takeover still counts as justified, because recent blocks still lack our votes.
 const EVIDENCE_LASTS: Time = 25 * SECOND;
 const WARM_UP: Time = 11 * SECOND;
 const SETTLE: Time = 3 * SECOND;

@@ -26,7 +26,7 @@ pub enum Fault {
 }
 
 impl Plan {
-    /// Draws the faults for validators with these stakes. One that runs twice has less than a fifth of the stake.
+    /// Draws random faults for validators with these stakes. Only one with under 20 % of the stake may equivocate.
     pub fn draw(rng: &mut Rng, stakes: &[u64]) -> Self {
         let heals_at = MonoTime::from_millis(rng.between(8_000, 25_000));
         let total: u64 = stakes.iter().sum();

@@ -40,7 +40,7 @@ pub struct Disk {
     pub floor: Slot,
     /// The highest root that was written to the vote store.
     pub closed: Slot,
-    /// The highest leader slot that the node has reserved for block production.
+    /// The highest leader slot that the node has reserved, so that it produces no second block after a restart.
     pub led: Slot,
 }
 

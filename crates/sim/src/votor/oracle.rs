@@ -6,7 +6,7 @@
 //! | V2 | A vote is recorded before it is sent, and no write is one that the vote store would refuse. |
 //! | V3 | The votes sent so far justify each vote, and each certificate is valid. |
 //! | V4 | A leader produces one block per slot. |
-//! | V5 | No validator votes in a slot that it gave up after losing its vote history. |
+//! | V5 | A validator that lost its vote history casts no vote in a slot in which it may have voted before. |
 //! | V7 | All finalized blocks are on one chain. |
 //! | V8 | After the faults, all validators vote and root. |
 
@@ -27,7 +27,7 @@ type Votes = BTreeMap<Slot, Vec<(usize, Vote)>>;
 
 pub struct VotorOracle {
     cluster: Cluster,
-    /// The validator that runs twice, whose votes are not checked.
+    /// The validator that equivocates by running as two processes, if any. Its votes are not checked.
     twin: Option<usize>,
     released: Votes,
     recorded: Votes,
@@ -39,13 +39,13 @@ pub struct VotorOracle {
 }
 
 impl VotorOracle {
-    /// Returns an oracle that checks every validator except `twin`, which runs twice.
+    /// Creates a checker for the votes and blocks of every validator except `twin`, which is allowed to equivocate.
     pub fn new(cluster: Cluster, twin: Option<usize>, genesis: Block) -> Self {
         let (released, recorded, blocks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self { cluster, twin, released, recorded, blocks, tip: genesis, found: vec![] }
     }
 
-    /// Records a violation of the named oracle.
+    /// Records a violation of the invariant named `oracle`, such as "V1".
     pub fn fail(&mut self, oracle: &'static str, what: String) {
         self.found.push(Violation { oracle, what });
     }
@@ -75,7 +75,7 @@ impl VotorOracle {
         add(&mut self.recorded, voter, vote);
     }
 
-    /// Checks a vote as it is sent. The voter may not vote up to `floor`, because it has lost that vote history.
+    /// Checks an outgoing vote. Its slot must be above `floor`, up to which the voter has lost its vote history.
     pub fn released(&mut self, voter: usize, vote: Vote, floor: Slot) {
         if self.is_judged(voter) {
             let own = |log: &Votes| {

@@ -1,4 +1,4 @@
-//! Cheap, insecure stand-ins for BLS signatures. As with BLS, an aggregate identifies exactly the votes in it.
+//! Cheap, insecure mock BLS signatures. As with BLS, an aggregate verifies only for the votes that were added to it.
 
 use {tandem_bls::Vote, tandem_votor::Signatures};
 

@@ -293,8 +293,8 @@ impl World {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    /// Checks that all nodes vote and root after the faults (V8), if less than a fifth of the stake is faulty. A
-    /// validator that lost its vote history counts as faulty, because its votes in some slots may be missing forever.
+    /// Checks that all nodes vote and root again after the faults, if less than 20 % of the stake is faulty. A
+    /// validator that lost its vote history counts as faulty, because it abstains in slots where it may have voted.
     fn judge_liveness(&mut self) {
         let is_faulty = |voter: &usize| {
             let gave_up = |node: &Node| node.voter == *voter && (node.disk.record.is_none() || node.disk.floor > 0);
@@ -318,5 +318,5 @@ impl World {
 
 /// The time for which a validator that lost its vote history only listens before it votes again.
 const SILENCE: Duration = Duration::from_secs(10);
-/// The length of a run after the faults. Nodes resend lost votes after ten seconds, and need as long to catch up.
+/// How long the simulation continues after the last fault. Resending lost votes and catching up take 10 s each.
 const SOUND: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Builds the world of a seed, and schedules its first events.
+//! Builds the simulated machines, etcd and cluster for a random seed, and schedules their first events.
 
 use {
     super::World,
@@ -23,7 +23,7 @@ use {
 };
 
 impl World {
-    /// Returns a world under Tower BFT with random faults. With `verbose` it keeps a log of its events.
+    /// Creates a Tower BFT simulation with random faults. With `verbose` it keeps a log of its events.
     pub fn new(seed: u64, verbose: bool) -> Self {
         let mut rng = Rng::new(seed);
         let profile = Profile::draw(&mut rng);
@@ -43,7 +43,7 @@ impl World {
         Self::with_alpenglow(rng, profile, verbose)
     }
 
-    /// Returns a world without random faults, in which the incidents of `unattended.rs` happen.
+    /// Creates a simulation of automatic failover, with one incident at a time and no help from an operator.
     pub fn unattended(seed: u64, verbose: bool) -> Self {
         let (mut rng, is_alpenglow) = (Rng::new(seed), seed % 6 != 5);
         let profile = Profile::unattended(is_alpenglow, &mut rng);

@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// Reports an interrupted etcd watch to a node, in seven of ten cases.
+    /// Reports to a node that its etcd watch may have missed events. In 30 % of calls the node is left unaware.
     pub fn gap(&mut self, node: usize) {
         if self.rng.permille(700) {
             self.node_after(MS, node, NodeEvent::Watch(WatchEvent::Gap));

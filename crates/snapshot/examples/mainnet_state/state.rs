@@ -33,11 +33,11 @@ pub struct Shape {
     pub accounts: u64,
     /// The number of stake accounts, each of which delegates 1 SOL.
     pub delegations: u64,
-    /// The number of vote accounts that never vote. They get only a tenth of the delegations, so the cluster can root.
+    /// The number of idle vote accounts. They get only a tenth of the delegations, so that enough stake votes to root.
     pub voters: u64,
     /// The number of accounts of 1 to 10 MiB, like the programs that mainnet's transactions often load.
     pub large_accounts: u8,
-    /// Makes every ordinary account a token account. Each wallet has ten, and each mint a thousand.
+    /// Whether the ordinary accounts are generated as SPL token accounts, ten per wallet and a thousand per mint.
     pub has_tokens: bool,
 }
 
@@ -46,8 +46,8 @@ pub fn large_account(index: u8) -> Pubkey {
     Pubkey::new_from_array(std::array::from_fn(|at| if at == 0 { index } else { 0x4c }))
 }
 
-/// Writes a full archive into `folder`, and an incremental one that is `INCREMENT_SLOTS` later if the genesis' first
-/// epoch is long enough. Returns each with its bank. Both have a hard fork at their slot.
+/// Writes a full snapshot into `folder`, and an incremental one `INCREMENT_SLOTS` later if that is still in epoch 0.
+/// Returns each archive with its bank. Each snapshot's slot is registered as a hard fork.
 pub fn write_archives(genesis: &Genesis, shape: Shape, folder: &Path) -> Result<Vec<(Arc<Bank>, ArchiveInfo)>> {
     // All blocks lie in the first epoch, because nobody votes in them.
     let epoch_slots = genesis.config.epoch_schedule.get_slots_in_epoch(0);
@@ -180,7 +180,7 @@ impl Plan {
         })
     }
 
-    /// Generates a token account. Its wallet and mint rotate with `number`, so the accounts of each are spread out.
+    /// Generates a token account. Consecutive `number`s get different wallets and mints, to scatter their accounts.
     fn token(self, number: u64) -> AccountSharedData {
         let address = |accounts_each: u64, filler: u8| {
             [&(number % self.shape.accounts.div_ceil(accounts_each)).to_le_bytes()[..], &[filler; 24]].concat()
@@ -276,8 +276,8 @@ impl RootedStore for ForgetfulStore {
     }
 }
 
-/// The account size classes, as accounts per million and bytes of data. The shares are those of mainnet-beta in January
-/// 2026, as Firedancer has published them. The sizes within the classes give mainnet's mean of 350 bytes.
+/// The distribution of account sizes, as (accounts per million, data bytes). The shares are those that Firedancer
+/// published for mainnet-beta in January 2026. The sizes are chosen so that the mean is mainnet's 350 bytes.
 const SIZES: [(u32, usize); 9] = [
     (80_000, 0),
     (80_000, 82),
@@ -289,8 +289,8 @@ const SIZES: [(u32, usize); 9] = [
     (200, 400 << 10),
     (3, 3 << 20),
 ];
-/// The accounts generated per block. An archive has one 32 MiB account file per slot, and puts the excess into a single
-/// file, which agave refuses at 16 GiB.
+/// The accounts generated per block, few enough for the one 32 MiB account file that an archive has per slot. Accounts
+/// that do not fit would all go into a single file, and agave refuses an account file of 16 GiB.
 const ACCOUNTS_PER_BLOCK: u64 = 50_000;
 /// One in this many generated accounts stays in memory, and is changed for the incremental snapshot.
 const CHANGES_ONE_IN: usize = 50;

@@ -1,4 +1,4 @@
-//! Fast leader handover: the window of slots 8 to 11 is ours, and the one before it is another leader's.
+//! Tests fast leader handover, which starts a block before `ParentReady`. We lead slots 8 to 11, after another leader.
 
 use super::*;
 

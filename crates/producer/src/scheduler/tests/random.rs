@@ -1,4 +1,4 @@
-//! Runs random steps against the scheduler's invariants.
+//! A property test that applies random operations to the transaction scheduler and checks its invariants.
 
 use {super::*, proptest::prelude::*, std::collections::HashSet};
 

@@ -5,7 +5,7 @@ use {super::*, proptest::prelude::*};
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
 
-    /// For any events, a slot starts at most once, only when allowed, with its own claim and above its parent.
+    /// For random events, a slot starts at most once, above its parent, and only if we may lead and have reserved it.
     #[test]
     fn never_starts_what_it_may_not(steps in proptest::collection::vec((0u64..60, event()), 1..200)) {
         let mut window = Leader::tower(WindowConfig { claim_lead: Duration::from_millis(15) });

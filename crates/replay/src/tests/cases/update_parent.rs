@@ -109,7 +109,7 @@ fn our_own_block_goes_on_after_its_first_parent_was_replaced() {
     );
 }
 
-/// Replay must not execute our own block from its UpdateParent marker, because the producer has that slot's bank.
+/// A new root prunes our block's parent, and the block switches parents. Replay must still leave it to the producer.
 #[test]
 fn our_own_block_goes_on_after_a_root_dropped_the_fork_of_its_first_parent() {
     check(

@@ -29,7 +29,7 @@ impl World {
         self.send_to_votor(at, Event::Adopt(record));
     }
 
-    /// Refuses a vote store write as if the node had lost the identity. It later resumes from the stored votes.
+    /// Fails a node's vote store write as if it had lost its identity. The node later resumes from its stored votes.
     pub(super) fn refuse(&mut self, at: usize, id: RecordId) {
         self.count("terms lost");
         let node = &mut self.nodes[at];
