@@ -21,13 +21,13 @@ pub enum Event {
     },
     /// The time of `Gossip::next_deadline` has come.
     Timer,
-    /// Switches this node to the pubkey, outset and sockets of `contact`.
+    /// Changes this node's gossip identity to the pubkey, start time (`outset`) and sockets in `contact`.
     SetIdentity {
         contact: Box<ContactInfo>,
     },
-    /// Announces these QUIC addresses for transactions and for forwarded ones from now on.
+    /// Changes the QUIC TPU and TPU-forwards addresses in our contact info.
     SetTpu([SocketAddr; 2]),
-    /// Sends our contact info directly to these upcoming leaders and to the largest stakes. Follows `SetIdentity`.
+    /// Sends our contact info directly to `leaders` and the most staked nodes. It is used after an identity change.
     Announce {
         leaders: Vec<Pubkey>,
     },
@@ -66,7 +66,7 @@ pub enum Effect {
         to: SocketAddr,
         bytes: Vec<u8>,
     },
-    /// New votes from other machines, even with our identity. The CRDS signatures are verified, the transactions not.
+    /// New votes from other machines, even one with our identity. Only their CRDS signatures have been verified.
     Votes(Vec<GossipVote>),
     /// The peer with this identity has appeared, left, or changed its contact info.
     ContactChanged(Pubkey),
@@ -76,8 +76,8 @@ pub enum Effect {
         slot: Slot,
         proof: DuplicateProof,
     },
-    /// A later instance of our identity runs elsewhere. This is only a hint, because gossip does not decide ownership.
-    /// `alive` is true if the instance has renewed its contact info since we first saw it.
+    /// Another machine has joined gossip with our identity after we did. This is only a hint, because gossip does not
+    /// decide which machine votes. `alive` is true if it has renewed its contact info since we first saw it.
     IdentityElsewhere {
         outset: u64,
         alive: bool,
@@ -117,7 +117,7 @@ pub enum Reason {
     SendBudget,
     /// The CRDS table has no room for another value of this origin.
     TableFull,
-    /// Gossip holds a newer vote of this identity: publishing an older one would look like a second voter.
+    /// Our vote was not published, because gossip has a newer one of ours and peers would suspect a second voter.
     OlderVoteThanInGossip,
     NotAVote,
     /// Nothing was signed, because the signer's key is not our current identity.

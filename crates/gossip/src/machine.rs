@@ -45,7 +45,7 @@ use {
 pub struct Gossip {
     config: Config,
     me: ContactInfo,
-    /// Our former identities, each with the outset that we used. Their contact infos up to that outset are ignored.
+    /// Our former identities, each with its start time (`outset`), so that our own old contact infos are ignored.
     former: BTreeMap<Pubkey, u64>,
     stakes: Arc<HashMap<Pubkey, u64>>,
     any_stake: bool,
@@ -64,13 +64,13 @@ pub struct Gossip {
     scan_budget: ScanBudget,
     /// The index of the `EpochSlots` value that is being filled, and its slots.
     epoch_slots: (u8, Vec<Slot>),
-    /// All CRDS entries with a lower arrival number have been pushed.
+    /// The push cursor. CRDS entries are numbered as they arrive, and those below this number were pushed to peers.
     pushed_until: u64,
-    /// The number of mask bits, and the partitions of the hash space that this pull cycle has yet to request.
+    /// The `mask_bits` of our pull filters, and the ranges of CRDS hashes that this pull cycle has yet to request.
     parts: (u32, Vec<u64>),
-    /// The number of initial full pull rounds done so far (see `config::FIRST_PULLS`).
+    /// How many of the start-up pull rounds, which each ask for all CRDS values, are done (`config::FIRST_PULLS`).
     first_pulls: usize,
-    /// Addresses that get our contact info soon (see `config::GREET_AFTER`).
+    /// The peers whose ping we have answered, each with the time at which we push our contact info to it.
     greetings: VecDeque<(MonoTime, SocketAddr)>,
     announcement: Announcement,
     at: Deadlines,
@@ -79,7 +79,7 @@ pub struct Gossip {
     wall: UnixMillis,
 }
 
-/// A later instance of our own identity, at another address.
+/// Another machine that has joined gossip with our identity after we did.
 #[derive(Clone, Copy)]
 struct Twin {
     outset: u64,
@@ -96,7 +96,7 @@ struct Deadlines {
     purge: MonoTime,
     push: Option<MonoTime>,
     fill_push_set: Option<MonoTime>,
-    /// The time of the next pull of the whole hash space from an entrypoint. `swept` is that of the last one.
+    /// When we next ask an entrypoint for all its CRDS values at once. `swept` is when we last did so.
     sweep: MonoTime,
     swept: Option<MonoTime>,
     entrypoint: MonoTime,

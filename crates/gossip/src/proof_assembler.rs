@@ -19,7 +19,7 @@ struct PartialProof {
 }
 
 impl ProofAssembler {
-    /// Adds a chunk, and returns the proof if it is now complete. That happens once per origin and slot.
+    /// Adds a chunk of a duplicate-block proof. Returns the proof when it is complete, once per origin and slot.
     pub fn add(&mut self, chunk: &DuplicateShred) -> Option<DuplicateProof> {
         if chunk.num_chunks == 0 || chunk.num_chunks > CHUNKS_MAX {
             return None;
@@ -39,7 +39,7 @@ impl ProofAssembler {
         DuplicateProof::join(chunk.num_chunks, &chunks).ok()
     }
 
-    /// Evicts the duplicate proof with the lowest slot: of `from` if that origin is at its limit, or of all when full.
+    /// Drops the lowest slot's proof chunks if `from`, or all origins together, have reached their limit of slots.
     fn make_room(&mut self, from: Pubkey, slot: Slot) {
         if self.partial.contains_key(&(from, slot)) {
             return;
@@ -56,7 +56,7 @@ impl ProofAssembler {
     }
 }
 
-/// The most chunks in one proof. Two shreds need three, and agave's duplicate_shred_handler.rs has a similar limit.
+/// The most chunks in a duplicate-block proof, which needs three. agave's duplicate_shred_handler.rs limits them too.
 const CHUNKS_MAX: u8 = 4;
 const SLOTS_PER_ORIGIN_MAX: usize = 8;
 const SLOTS_MAX: usize = 1_024;

@@ -17,7 +17,7 @@ pub struct ReceivedCache {
 
 #[derive(Default)]
 struct SenderScores {
-    /// The number of values that each sender delivered first or second.
+    /// For each peer, the number of this origin's CRDS values that it was the first or second to push to us.
     scores: BTreeMap<Pubkey, u32>,
     upserts: u32,
 }
@@ -66,8 +66,8 @@ const UPSERTS_MIN: u32 = 20;
 const EARLIER_IN_TIME_MAX: u8 = 2;
 const SENDERS_MAX: usize = 50;
 const ORIGINS_MAX: usize = 8_192;
-/// The fewest senders per origin that pruning keeps, along with `STAKE_SHARE` of the stake
-/// (CRDS_GOSSIP_PRUNE_{MIN_INGRESS_NODES,STAKE_THRESHOLD_PCT}).
+/// The fewest peers that stay unpruned for each origin. More stay until their stake reaches the threshold set by
+/// `STAKE_SHARE`. Both values are agave's (`CRDS_GOSSIP_PRUNE_{MIN_INGRESS_NODES,STAKE_THRESHOLD_PCT}`).
 const SENDERS_KEPT_MIN: usize = 2;
 const STAKE_SHARE: f64 = 0.15;
 
@@ -75,7 +75,7 @@ const STAKE_SHARE: f64 = 0.15;
 mod tests {
     use {super::*, rand::SeedableRng};
 
-    /// Returns the pruned senders after `senders` have pushed `rounds` values, always in this order.
+    /// Has all `senders` push each of `rounds` values, in the order listed, and returns the senders to prune.
     fn prunes(
         senders: &[Pubkey],
         rounds: u32,

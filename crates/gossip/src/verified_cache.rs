@@ -2,7 +2,7 @@
 
 use {std::collections::HashSet, tandem_types::Hash, tandem_wire::crds::CrdsValue};
 
-/// The hashes of verified values, in two generations. When the young one is full, it replaces the old one.
+/// A cache of the hashes of CRDS values with valid signatures. When its newer half is full, the older is dropped.
 #[derive(Default)]
 pub struct VerifiedCache {
     young: HashSet<Hash>,

@@ -1,5 +1,5 @@
-//! Loads a gRPC server with subscribers for `ci/bench/load/stream.py`, and prints what the unfiltered ones got as JSON.
-//! Usage: `subscribers URL SECONDS UNFILTERED FILTERED STALLED`.
+//! Subscribes many clients to a gRPC server for `ci/bench/load/stream.py`, and prints the update delays as JSON. Usage:
+//! `subscribers URL SECONDS UNFILTERED FILTERED STALLED`. The last three are numbers of clients of each kind.
 
 use {
     futures_util::StreamExt,
@@ -15,7 +15,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Unfiltered,
-    /// The subscriber watches a hundred addresses that nobody uses, and the slots.
+    /// A client that subscribes to slot updates and to a hundred addresses that no transaction uses.
     Filtered,
     /// The subscriber asks for everything and never reads.
     Stalled,
@@ -40,7 +40,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Subscribes, and returns each account and transaction update's delay in ms since its entries were executed.
+/// Subscribes for `time`, and returns the ms from execution to arrival of each account and transaction update.
 async fn subscribe(url: String, kind: Kind, time: Duration) -> Result<Vec<f64>> {
     let addresses =
         Vec::from_iter((0..100).filter(|_| kind == Kind::Filtered).map(|_| Pubkey::new_unique().to_string()));

@@ -1,4 +1,4 @@
-//! Selects a subscriber's updates from the in-memory log, before its filters apply, for both live and past slots.
+//! Tracks a gRPC subscriber's position in the in-memory update log, and yields the updates for its commitment level.
 
 use {
     crate::{
@@ -14,12 +14,12 @@ use {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor {
     next: u64,
-    /// The id of the bank whose updates are being sent, and the next log position in it, up to `next`. At `confirmed`
-    /// and `finalized`, all updates of a bank are sent together when it reaches that level.
+    /// The id of the bank being sent, and the log position at which to look for its next update. It is used only at
+    /// `confirmed` and `finalized`, where a subscriber gets all updates of a bank once the bank reaches that level.
     whole_bank: Option<(u64, u64)>,
     commitment: Commitment,
     from_slot: Option<Slot>,
-    /// The highest id of the banks that had begun before the subscription. Their content is not sent.
+    /// The newest bank's id when the client subscribed. Banks up to it are skipped, so it gets no partial block.
     skipped_banks: u64,
     gaps: u64,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Cursor {
 pub(crate) enum Stop {
     CaughtUp,
     HasMore,
-    /// The last update was a commitment status, so no block is half sent.
+    /// Reading stopped after a slot's commitment status, a point at which the subscriber has no half-sent block.
     BetweenBlocks,
 }
 
@@ -49,7 +49,7 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Visits the next updates until `visit` breaks, the log ends, or it is time to let other subscribers run.
+    /// Passes a subscriber's next updates to `visit` until it breaks, none is left, or other subscribers need a turn.
     pub(crate) fn read(
         &mut self,
         log: &Log,

@@ -33,7 +33,7 @@ pub struct Filters {
     pub(crate) blocks_meta: NamedFilters<()>,
     /// The entry filters, each with whether it includes UpdateParent markers.
     pub(crate) entries: NamedFilters<bool>,
-    /// The footer filters, each with whether it includes the certificates.
+    /// The filters for Alpenglow block footers, each with whether the client wants the footer's certificates too.
     pub(crate) footers: NamedFilters<bool>,
     /// The ranges of an account's data to send. If there are none, all data is sent.
     pub(crate) slices: Vec<Range<usize>>,

@@ -7,7 +7,7 @@ use {
     tonic::Status,
 };
 
-/// The operator's limits on filters, none by default. An unknown key is an error, as it may be an unenforced rule.
+/// The operator's limits on gRPC filters, none by default. Unknown keys are rejected, so no limit is silently ignored.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FilterLimits {

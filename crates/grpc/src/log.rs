@@ -1,4 +1,4 @@
-//! Keeps the newest updates in memory. A subscriber is only a position in this log, so a slow one holds nothing up.
+//! Keeps the newest gRPC updates in memory. Each subscriber reads them at its own pace, so a slow one delays nobody.
 
 use {
     crate::Update,
@@ -28,7 +28,7 @@ pub(crate) struct State {
     bytes: usize,
     /// The log position that the next appended update gets.
     pub(crate) end: u64,
-    /// The slot from which on the update log has every block.
+    /// The oldest slot that a client can stream from. The in-memory update log has every block from this slot on.
     pub(crate) first_available: Slot,
     pub(crate) gaps: u64,
     pub(crate) newest_bank_id: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Chunk {
     pub(crate) first: u64,
     pub(crate) items: Vec<Item>,
     pub(crate) unix_nanos: u64,
-    /// The bank's id if all updates in this chunk are of one bank, so that a reader of another bank can skip them.
+    /// The id of the bank that all updates in this chunk belong to, if any. Readers of other banks skip the chunk.
     pub(crate) only_bank: Option<u64>,
     newest_bank_slot: Option<Slot>,
     bytes: usize,
@@ -142,7 +142,7 @@ impl Chunk {
     }
 }
 
-/// Estimates an update's memory. A transaction includes the encoded copy that a subscriber may add.
+/// Estimates an update's bytes in memory. A transaction counts twice, because its protobuf encoding may be cached too.
 fn bytes_of(update: &Update) -> usize {
     let held = match update {
         Update::Account(_, write) => write.account.capacity() + 64,

@@ -31,7 +31,7 @@ struct Compressions {
 }
 
 impl PluginConfig {
-    /// Parses Yellowstone's configuration. Fails if it is malformed, or has an unenforced key that may restrict access.
+    /// Parses Yellowstone's configuration. Fails if it is malformed, or may restrict access in a way Tandem cannot.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut file: Map<String, Value> =
             serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;

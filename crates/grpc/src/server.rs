@@ -48,9 +48,9 @@ pub struct Context {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Availability {
     Serving,
-    /// This node votes and its standby has caught up, so clients should use the standby.
+    /// This is the voting machine of a failover pair and its standby has caught up, so clients should go there.
     StandbyServes,
-    /// The node is a little behind, and keeps its subscribers.
+    /// The node is a little behind the cluster. Its health check fails, but its subscribers stay connected.
     Lagging,
     /// The node ends its streams and refuses new ones, for this reason.
     Unavailable(&'static str),
@@ -70,7 +70,7 @@ pub(crate) struct Shared {
     pub(crate) state: ArcSwap<State>,
     pub(crate) large_messages: Arc<Semaphore>,
     places: Arc<Semaphore>,
-    /// The time by which all bytes sent so far would have left at the rate of the bandwidth limit.
+    /// The bandwidth limiter's state: the time at which all bytes so far would be sent at exactly the allowed rate.
     bandwidth_used_until: Mutex<Instant>,
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct State {
 }
 
 impl Server {
-    /// Creates the server. This must be called within a Tokio runtime, on which it follows the node's availability.
+    /// Creates the gRPC server. It needs a Tokio runtime, as it spawns a task that keeps the health check current.
     pub fn start(settings: Settings, context: Context) -> Self {
         let shared = Arc::new(Shared {
             state: ArcSwap::from_pointee(State { availability: (context.availability)(), standby_serves_since: None }),
@@ -215,6 +215,6 @@ pub(crate) const SUBSCRIBERS_MAX: usize = 256;
 const REQUEST_BYTES_MAX: usize = 8 << 20;
 const UNARY_BYTES_MAX: usize = 4 << 10;
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
-/// The burst that the subscribers' bandwidth limit allows, as sending time at the full rate.
+/// How far sending may run ahead of the subscribers' bandwidth limit before it has to wait.
 const BURST: Duration = Duration::from_millis(10);
 const AVAILABILITY_INTERVAL: Duration = Duration::from_millis(50);

@@ -21,11 +21,11 @@ pub struct Settings {
     pub is_unary_disabled: bool,
     /// A subscriber that reads nothing for this long is disconnected.
     pub stall_time: Duration,
-    /// The time after which the voting machine ends its gRPC streams, once its standby has begun to serve.
+    /// How long the voting machine of a failover pair keeps its gRPC streams open once its standby can serve them.
     pub handover_time: Duration,
 }
 
-/// The hash of an `x-token`, which can be compared in constant time and gives nothing away in a log.
+/// The hash of an `x-token` access token. Only the hash is kept, for constant-time comparison and safe logging.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Token(blake3::Hash);
 

@@ -44,7 +44,7 @@ struct SendBuffer {
 }
 
 impl Subscriber {
-    /// Serves a subscription until it has ended and the client has read the final status, or has had time to.
+    /// Serves a subscription until it ends, and then gives the client up to `stall_time` to read the final status.
     pub(crate) async fn run(self, requests: Streaming<SubscribeRequest>, _place: OwnedSemaphorePermit) {
         let (Ok(last), context) = (self.frames.reserve().await, &self.shared.context) else { return };
         (context.count)(Counter::GrpcSubscriptions);

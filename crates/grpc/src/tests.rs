@@ -46,7 +46,7 @@ fn one<T>(filter: T) -> std::collections::HashMap<String, T> {
     [("a".to_owned(), filter)].into()
 }
 
-/// Asks for accounts, markers and every slot status.
+/// Returns a request that subscribes to all accounts, all slot statuses, and entries with UpdateParent markers.
 fn everything(commitment: CommitmentLevel, from_slot: Option<Slot>) -> SubscribeRequest {
     SubscribeRequest {
         accounts: one(Default::default()),
@@ -133,7 +133,7 @@ impl Subscription {
         timeout(Duration::from_secs(60), self.1.next()).await.unwrap().unwrap()
     }
 
-    /// Returns the updates that the server has sent before it answers two pings, one after the other.
+    /// Returns all updates that the server has pending, by pinging it twice and reading up to the second pong.
     async fn drain(&mut self) -> Vec<SubscribeUpdate> {
         let mut updates = Vec::new();
         for id in [1, 2] {

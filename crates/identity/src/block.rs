@@ -1,4 +1,4 @@
-//! Signs the shreds of one block. A [`BlockSigner`] exists for one claimed slot, and signs each FEC set once.
+//! Signs the shreds of one block, each FEC set once. The leader slot must first be reserved in the vote store.
 
 use {
     crate::{key::SecretKey, keyring::Keyring, permit::Permit, refusal::Refusal},
@@ -10,7 +10,7 @@ use {
     tandem_types::{Hash, Signature, Signer, Slot, Term, VersionedTransaction},
 };
 
-/// Signs merkle roots for one slot that was claimed for the identity.
+/// Signs the shreds' Merkle roots for one leader slot, which this machine has reserved in the vote store.
 pub struct BlockSigner {
     key: Arc<SecretKey>,
     claim: LeaderSlotClaim,
@@ -31,7 +31,7 @@ impl BlockSigner {
         self.claim.term()
     }
 
-    /// Returns the position of the slot's claim in the vote store.
+    /// Returns the position in the vote store of the write that reserved this leader slot for this machine.
     pub fn at(&self) -> RecordPosition {
         self.claim.at()
     }
@@ -46,7 +46,7 @@ impl BlockSigner {
         Ok(self.key.sign_message(root.as_ref()))
     }
 
-    /// Builds and signs a Jito tip crank, of which a block has few. The leader slot's claim covers it without a record.
+    /// Builds and signs the transaction that cranks Jito's tip programs. Fails after `CRANKS_MAX` in one block.
     pub fn sign_tip_crank(&mut self, crank: &Crank, blockhash: Hash) -> Result<VersionedTransaction, Refusal> {
         self.permit.admits(self.claim.term())?;
         self.cranks_left = self.cranks_left.checked_sub(1).ok_or(Refusal::CrankSignedBefore(self.slot()))?;
@@ -70,5 +70,6 @@ impl fmt::Debug for BlockSigner {
     }
 }
 
-/// The most tip cranks in one block. Several are allowed because the block builder can be refused or change.
+/// The most Jito tip cranks signed for one block. More than one is needed if the block builder's account that a crank
+/// names is refused, or if the block engine names another.
 const CRANKS_MAX: u8 = 4;

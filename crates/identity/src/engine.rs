@@ -18,10 +18,11 @@ impl Keyring {
 }
 
 impl EngineKeys {
-    /// Returns the text `<identity>-<challenge>` and its signature.
+    /// Returns the block engine login text `<identity>-<challenge>` and its signature.
     ///
-    /// The prefix keeps the text from meaning anything else. It is longer than a shred's Merkle root, differs from the
-    /// text that derives the BLS key, and as a transaction it would need more signers than its length has room for.
+    /// The identity prefix keeps a hostile engine from getting anything else signed. With it, the text is too long for
+    /// a shred's Merkle root, is not the text that derives the BLS key, and cannot be a transaction message, because
+    /// its first byte would ask for more signers than the text has room for.
     pub fn sign_login(
         &self,
         identity: &Pubkey,
@@ -32,7 +33,8 @@ impl EngineKeys {
         self.sign(identity, permit, &text, challenge).map(|signature| (text, signature))
     }
 
-    /// Signs BAM's login prefix and the challenge. That text cannot pass as a transaction, as it would need 88 signers.
+    /// Signs a BAM node's login challenge after BAM's fixed prefix. The signature cannot be misused for a transaction,
+    /// because the prefix's first byte, read as a message header, asks for 88 signers.
     pub fn sign_bam_login(&self, identity: &Pubkey, permit: &Permit, challenge: &str) -> Result<Signature, Refusal> {
         self.sign(identity, permit, &format!("X_OFF_CHAIN_JITO_BAM_V1\0{challenge}"), challenge)
     }

@@ -10,7 +10,7 @@ use {
     tandem_wire::tower_file::SavedTower,
 };
 
-/// The handle that signs recorded votes, and the towers in which the vote store records them.
+/// The keyring handle that signs votes once the vote store has recorded them, and signs the towers saved there.
 #[derive(Clone)]
 pub struct VoteKeys(Arc<Keyring>);
 
@@ -64,7 +64,7 @@ impl VoteKeys {
         self.0.hash_votes(votes, shred_version)
     }
 
-    /// Signs recorded Alpenglow votes. `voter_of` names the key for a slot. A vote that `hashed` lacks is hashed now.
+    /// Signs Alpenglow votes that the vote store has recorded, each with the key that `voter_of` gives for its slot.
     pub fn sign_votes(
         &self,
         recorded: &RecordedVotes,
@@ -88,7 +88,7 @@ impl VoteKeys {
 }
 
 impl TowerSigner for VoteKeys {
-    /// Returns the staked identity. Without a key it returns all zeros, for which no store is ever opened.
+    /// Returns the staked identity, or all zeros if the node has no such key, in which case it opens no vote store.
     fn identity(&self) -> Pubkey {
         self.0.identity().unwrap_or_default()
     }

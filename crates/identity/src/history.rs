@@ -5,7 +5,7 @@ use {
     tandem_types::{Keypair, Signer},
 };
 
-/// Returns the bytes of `vote_history-<identity>.bin`. It needs no permit, because the file only lists earlier votes.
+/// Returns the bytes of `vote_history-<identity>.bin`. Signing it needs no `Permit`, because it casts no new vote.
 pub fn signed_history(identity: &Keypair, history: &VoteHistory) -> Vec<u8> {
     history.write(|data| identity.sign_message(data))
 }

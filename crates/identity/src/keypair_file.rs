@@ -68,7 +68,7 @@ pub fn read_keypair_file(path: &Path) -> Result<Keypair, KeypairFileError> {
     }
 }
 
-/// Reads a key that the operator already has, so a missing file is never answered with advice to make a new key.
+/// Reads a keypair that must already exist. If the file is missing, the error does not suggest generating a new key.
 pub fn read_existing_keypair(path: &Path) -> Result<Keypair, Failure> {
     read_keypair_file(path).map_err(|error| match error {
         KeypairFileError::Missing { name } => Failure::usage(format!("there is no key file {name}"))

@@ -39,7 +39,7 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// Creates a locked keyring that uses `standby` in gossip.
+    /// Creates a keyring that signs no votes or blocks yet, and uses the unstaked key `standby` in gossip.
     pub fn new(standby: Keypair) -> Self {
         let standby = Arc::new(SecretKey::from(standby));
         Self {
@@ -74,21 +74,20 @@ impl Keyring {
         pubkey
     }
 
-    /// Locks the keys and replaces the identity's key. Returns the old one, to restore if the request is refused.
+    /// Stops all vote and block signing and replaces the staked key. Returns the old key for `put_back_identity`.
     pub fn exchange_identity(&self, key: Keypair) -> Option<HeldKey> {
         self.gate.lock();
         self.identity_votes.store(true, Relaxed);
         self.identity.swap(Some(Arc::new(key.into()))).map(HeldKey)
     }
 
-    /// Locks the keys and restores the identity's key that `exchange_identity` has returned.
+    /// Stops all vote and block signing, and restores the staked key that `exchange_identity` has replaced.
     pub fn put_back_identity(&self, key: Option<HeldKey>) {
         self.gate.lock();
         self.identity.store(key.map(|key| key.0));
     }
 
-    /// Makes `identity` the staked identity, using a start-up key or an authorized voter. Returns false if none
-    /// matches.
+    /// Makes `identity` the staked identity. Returns false unless its key is held, as an identity or as a voter.
     pub fn select_identity(&self, identity: &Pubkey) -> bool {
         let Some(key) = self.known_key(identity) else { return false };
         if self.identity() != Some(*identity) {
@@ -139,7 +138,7 @@ impl Keyring {
         self.standby.load().pubkey()
     }
 
-    /// Returns a permit to sign the votes and leader slots recorded in `term`, and revokes all earlier permits.
+    /// Returns a permit to sign votes and blocks while we own the identity in `term`, and revokes earlier permits.
     pub fn unlock(&self, term: Term) -> Permit {
         self.gate.unlock(term)
     }

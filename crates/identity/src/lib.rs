@@ -1,8 +1,8 @@
-//! Holds all secret keys of the node, and signs votes, blocks, tip cranks, logins and messages to peers. No vote or
-//! block is signed without the vote store's proof and a valid permit. This crate does not judge the votes themselves.
+//! Holds all secret keys of the node, and signs votes, blocks, Jito tip cranks and logins, and messages to peers. A
+//! vote or block is signed only with a valid `Permit`, and after the vote store has recorded the vote or leader slot.
 //!
-//! Read `handles.rs` first, then `vote.rs`, `block.rs` and `permit.rs`. Vote transactions must match agave 4.4.0
-//! (replay_stage.rs:generate_vote_tx), and key files those of solana-keypair.
+//! Read `handles.rs` first, then `vote.rs`, `block.rs` and `permit.rs`. Whether a vote is safe is not checked here.
+//! Vote transactions match agave 4.4.0 (replay_stage.rs:generate_vote_tx), and key files match solana-keypair.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -29,8 +29,7 @@ impl NodeKey {
         self.key.sign_message(message)
     }
 
-    /// Signs a TLS 1.3 handshake, which is 64 spaces, a name, a zero and a hash (RFC 8446, 4.4.3), and refuses all
-    /// else.
+    /// Signs `message` only if it begins like the signed content of a TLS 1.3 handshake (RFC 8446, 4.4.3).
     pub fn sign_handshake(&self, message: &[u8]) -> Result<Signature, Refusal> {
         let is_tls = message.strip_prefix(&[b' '; 64]).is_some_and(|rest| rest.starts_with(b"TLS 1.3, "));
         if is_tls { Ok(self.key.sign_message(message)) } else { Err(Refusal::NotAHandshake) }

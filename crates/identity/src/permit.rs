@@ -55,7 +55,7 @@ impl Permit {
         self.gate.0.load(Ordering::SeqCst) == self.epoch
     }
 
-    /// Checks that a vote or slot claim recorded in the given term may be signed now.
+    /// Fails if this permit is revoked, or the vote or leader slot was recorded in another term of identity ownership.
     pub(crate) fn admits(&self, recorded: Term) -> Result<(), Refusal> {
         if !self.valid() {
             return Err(Refusal::Locked);

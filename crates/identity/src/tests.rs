@@ -196,7 +196,8 @@ fn recorded_votes_are_signed_with_the_voters_derived_key() {
     ));
 }
 
-/// `solana create-vote-account` derives the BLS key from the identity, even with another authorized voter.
+/// Votes are signed with the vote account's BLS key, whether it derives from the authorized voter or the identity. Both
+/// occur, because `solana create-vote-account` uses the identity even when another voter is authorized.
 #[test]
 fn votes_are_signed_with_the_key_that_they_are_checked_with() {
     let keyring = keyring();
@@ -307,7 +308,7 @@ fn without_the_key_nothing_is_signed() {
     assert!(!permit.valid());
 }
 
-/// A refused `set-identity` must not cost a primary with `--failover auto` its own key.
+/// The keyring keeps its first staked key after a switch, so a node can go back to it after a refused `set-identity`.
 #[test]
 fn the_first_identitys_key_is_never_given_up() {
     let keyring = keyring();

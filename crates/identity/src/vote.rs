@@ -12,10 +12,10 @@ use {
 /// Identifies the key that must sign a vote account's Alpenglow votes in a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteSigner {
-    /// The account's BLS key in the slot's epoch, which is all that peers check. It may be derived from an earlier
-    /// voter or from the identity.
+    /// The vote account's BLS public key in the slot's epoch, against which peers verify its votes. It need not be
+    /// derived from the current authorized voter: an earlier voter or the identity is possible too.
     Key([u8; 48]),
-    /// The authorized voter, for an epoch in which the account's votes are not counted.
+    /// The authorized voter, whose derived BLS key signs in an epoch in which the account's votes do not count.
     Authorized(Pubkey),
 }
 
@@ -43,7 +43,7 @@ impl SignedVotes {
     }
 }
 
-/// The votes that were and were not signed. Each epoch may need another key, and a missing one blocks only its votes.
+/// The Alpenglow votes that were signed, and the slot and reason for each that was not, such as a missing BLS key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SigningResult {
     pub signed: SignedVotes,
@@ -56,7 +56,7 @@ pub struct HashedVotes {
     shred_version: u16,
 }
 
-/// The most votes to hash in advance. More could outlast the vote store write, and delay the batch's first vote.
+/// The most votes hashed while the vote store write runs. Hashing more could outlast the write and so delay signing.
 const HASHED_AHEAD_MAX: usize = 8;
 
 impl Keyring {

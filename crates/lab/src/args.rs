@@ -201,7 +201,7 @@ mod tests {
         assert!(!is_alpenglow("dev --tower-bft"));
     }
 
-    /// Every `validator dev …` line of the book parses.
+    /// Every `validator dev …` command line shown in the user documentation is accepted by the argument parser.
     #[test]
     fn what_the_book_shows_can_be_typed() {
         let pages = [

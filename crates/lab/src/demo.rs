@@ -34,13 +34,13 @@ struct Demo<'a> {
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(60);
 /// The time that a node may take to exit after another machine has taken its identity over.
 const END_TIME_MAX: Duration = Duration::from_secs(15);
-/// The gap before the next leader slot that a planned handover waits for, with etcd on loopback.
+/// The least time that must remain until the next leader slot for a planned handover to start, before etcd's latency.
 const IDLE_TIME_MIN: Duration = Duration::from_millis(1_200);
-/// The time for which each owner votes and leads before the next handover.
+/// How long the demo lets a machine vote and produce blocks before it hands the identity over again.
 const SETTLE: Duration = Duration::from_secs(8);
-/// The shorter pause between the repeated handovers of a measurement.
+/// The pause between handovers when the demo repeats them to measure their duration.
 const SETTLE_SHORT: Duration = Duration::from_secs(3);
-/// The longest wait for pending transfers at the end of a successful run.
+/// How long a successful demo waits at its end for the remaining test transfers to be finalized.
 const FINALIZE_TIME_MAX: Duration = Duration::from_secs(150);
 
 /// Runs the demo on a running cluster of four nodes. Failures go into the report.
@@ -102,7 +102,7 @@ impl Demo<'_> {
         Ok(())
     }
 
-    /// Runs `wait-for-restart-window` and `set-identity` on the secondary. The primary then exits as fenced.
+    /// Moves the identity to the secondary with `wait-for-restart-window` and `set-identity`. The primary must exit.
     fn planned(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
         self.print("on the secondary: wait-for-restart-window --identity K && set-identity K");
         let mut wait = self.cluster.command(SECONDARY);
@@ -127,7 +127,7 @@ impl Demo<'_> {
         Ok(())
     }
 
-    /// Restarts the primary, which catches up and reclaims. The secondary exits, and restarts as a standby.
+    /// Restarts the primary, which takes the identity back. The secondary then exits and is restarted as a standby.
     fn reclaim(&mut self, kind: &str, settle: Duration) -> Result<(), Failure> {
         self.print("the primary is restarted: it catches up and reclaims; the secondary ends");
         self.cluster.start(PRIMARY)?;

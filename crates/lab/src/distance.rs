@@ -1,5 +1,5 @@
-//! `tandem-lab distance`: measures what the distance between two cities costs a failover pair, counted from the
-//! finalized chain. The method is described in docs/performance.md.
+//! `tandem-lab distance`: measures how many votes and blocks a failover pair loses when its machines are in distant
+//! cities. Losses are counted in the finalized chain. The method is described in docs/performance.md.
 
 mod failover;
 mod handovers;
@@ -56,15 +56,15 @@ pub struct DistanceArgs {
     pub dir: Option<PathBuf>,
 }
 
-/// The experiment of one benchmark row. The numbers are round trips between etcd members in milliseconds.
+/// One experiment of the distance benchmark. Each `u64` is the round trip between etcd's members in milliseconds.
 #[derive(Clone, Copy)]
 enum Case {
     Steady(u64, EtcdLeader),
     VotePath,
     Handovers(u64),
-    /// Measures the gap in votes. The fields are etcd's round trip, the incidents to cycle, and the target, in ms.
+    /// Measures how long voting pauses. Fields: etcd's round trip (ms), the incidents to cause, the target pause (ms).
     Pauses(u64, &'static [Incident], u32),
-    /// The voting machine and the etcd-only third machine lose power in turn, while etcd's leader is on the latter.
+    /// Cuts the power, in turn, of the voting machine and of a third machine that runs only etcd's leader.
     LeaderAway(u64, u32),
     BrokenLinks(u64),
     Disturbances,

@@ -1,8 +1,8 @@
-//! Runs real processes on this machine, for the playground, the fault tests and the tests of every crate.
+//! Runs real validator and etcd processes on this machine, for `validator dev`, the fault tests and all crates' tests.
 //!
 //! A test describes its cluster as a [`ClusterSpec`], starts it, and ends with [`Cluster::finish`], which audits the
-//! votes and compares the bank hashes. A test of one validator's commands types them on a [`Bench`]. Every process has
-//! a log, dies with its owner, and is waited for with a limit. Errors are a `Failure`; only `Bench` panics.
+//! votes and compares the bank hashes. A test of one validator's commands uses a [`Bench`]. Every process has a log and
+//! is killed when the thread that started it exits. Every wait has a timeout. Only `Bench` panics on errors.
 
 pub mod agave;
 mod audit;

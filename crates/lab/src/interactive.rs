@@ -1,4 +1,4 @@
-//! Runs the interactive playground: it prints the commands to try, and reports what the cluster does.
+//! Runs the interactive part of `validator dev`: it prints commands to try, and reports what the local cluster does.
 
 use {
     super::{
@@ -49,7 +49,7 @@ pub fn print_engine_hints(cluster: &Cluster) {
     println!("what its blocks have earned: {program} --ledger {primary} blocks\n");
 }
 
-/// Runs until it is interrupted. It says which node has ended and how to start it again, and feeds the block engine.
+/// Watches the cluster until Ctrl-C. Prints how to restart any node that exits, and sends bundles through `engine`.
 pub fn watch(cluster: &mut Cluster, engine: Option<&Engine>) {
     let faucet = tandem_identity::read_keypair_file(&cluster.keys.join("faucet.json")).ok();
     while interrupt::pause(Duration::from_millis(200)).is_ok() {

@@ -111,7 +111,7 @@ impl Kills<'_> {
         self.cluster.start(PRIMARY)
     }
 
-    /// Waits until the primary has caught up and reclaimed its identity, and records both times.
+    /// Waits until the restarted primary has caught up and taken its identity back, and records how long each took.
     fn note_restart(&mut self) -> Result<(), Failure> {
         let started = Instant::now();
         let ms = || started.elapsed().as_secs_f64() * 1e3;
@@ -155,7 +155,7 @@ fn random_time(max: Duration) -> Duration {
     max.mul_f64(f64::from(random_seed()[0]) / 255.0)
 }
 
-/// How long a start, or a check of the accounts, may take.
+/// The timeout for a restarted node to catch up, and for verifying its accounts after a kill.
 const STEP_TIME_MAX: Duration = Duration::from_secs(120);
 /// The time that a new root may take to reach the disk.
 const ROOT_TO_DISK: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! The report of the kill test, with its pass criteria, as text and JSON.
+//! The report and pass criteria of the test that repeatedly kills and restarts a validator, as text and JSON.
 
 use {
     super::{evidence, load::TransferCounts, spread::Spread},
@@ -12,7 +12,7 @@ use {
 /// The measurements of one restart of the validator after it was killed.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Restart {
-    /// The root on disk at startup. `tip` is the node's slot once it had caught up.
+    /// The root slot on disk from which the node restarted. `tip` is its newest slot once it had caught up.
     pub root: Slot,
     pub tip: Slot,
     /// The time from the start of the process until it had caught up.
@@ -51,7 +51,7 @@ pub struct KillsReport {
     pub restarts: Vec<Restart>,
     pub caught_up_ms: Spread,
     pub active_ms: Spread,
-    /// The percentiles of the time from a restart until the validator is active, for each range of 1,000 slots.
+    /// The percentiles of the ms from a restart until the node may vote, for the restarts in each 1,000 slots.
     pub active_ms_from: BTreeMap<Slot, Spread>,
     pub looks: Vec<UsageSample>,
     pub transfers: TransferCounts,
@@ -62,7 +62,7 @@ pub struct KillsReport {
     pub verdict: String,
 }
 
-/// The slot from which disk and memory use should be stable. A node keeps at least its last 1,024 rooted slots.
+/// The slot by which disk and memory use should level off, as nodes then hold the 1,024 rooted slots they retain.
 const AT_REST_FROM: Slot = 1_500;
 /// The allowed growth of a node's memory and disk use, from `AT_REST_FROM` to the end of the run.
 const GROWTH_PERCENT_MAX: u64 = 25;
@@ -90,7 +90,7 @@ impl KillsReport {
         self.verdict = if self.failures.is_empty() { "pass" } else { "fail" }.to_owned();
     }
 
-    /// Describes the nodes whose memory or disk use kept growing. Each kill resets the primary's memory.
+    /// Returns a failure message for each node whose memory or disk use grew too much after slot `AT_REST_FROM`.
     fn grown(&self) -> Vec<String> {
         let rested = self.looks.iter().find(|sample| sample.slot >= AT_REST_FROM);
         let (Some(rested), Some(end)) = (rested, self.looks.last()) else { return Vec::new() };

@@ -131,7 +131,7 @@ fn pair_flags(args: &DevArgs) -> String {
     Vec::from_iter(stands_by.into_iter().chain(args.unasked.then_some("--intent-deadline 0"))).join(" ")
 }
 
-/// The playground's cluster, and its block engine if it has one.
+/// The local cluster that `validator dev` runs, and its mock block engine if it has one.
 struct Playground {
     cluster: Cluster,
     engine: Option<Engine>,

@@ -73,7 +73,7 @@ struct Blockhash {
 
 /// The number of payers, which take turns so that the transfers do not all debit one account.
 const PAYERS: usize = 8;
-/// The interval for fetching a new blockhash, which keeps transfers far from its expiry after about a minute.
+/// How often the load generator fetches a new blockhash, so that each transfer has nearly a minute left to land.
 const BLOCKHASH_AGE_MAX: Duration = Duration::from_secs(2);
 const AIRDROP_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -279,7 +279,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The memo program, which every development genesis has.
 const MEMO: Pubkey = Pubkey::from_str_const("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
 const AIRDROP_LAMPORTS: u64 = 1_000_000_000_000;
-/// Agave rpc.rs: MAX_GET_SIGNATURE_STATUSES_QUERY_ITEMS.
+/// The most signatures per `getSignatureStatuses` call (agave's `MAX_GET_SIGNATURE_STATUSES_QUERY_ITEMS`).
 const SIGNATURES_MAX: usize = 256;
 
 #[cfg(test)]

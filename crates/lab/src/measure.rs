@@ -30,7 +30,7 @@ pub struct Trigger {
 #[derive(Default)]
 struct SentMessages {
     votes: Vec<Event>,
-    /// The first shred of each block.
+    /// The slot of each block that the machine produced, and the time at which it sent the block's first shred.
     blocks: Vec<Event>,
 }
 
@@ -40,7 +40,7 @@ struct Event {
     slot: Slot,
 }
 
-/// The data from which the handovers are measured after a run.
+/// Each machine's sent votes and blocks, the confirmed slots and the leader slots, for counting handover losses.
 struct Evidence {
     released: HashMap<usize, SentMessages>,
     /// The slots of the confirmed blocks.
@@ -56,7 +56,7 @@ pub fn handovers(cluster: &Cluster, triggers: &[Trigger]) -> Result<Vec<Handover
 #[derive(Default)]
 pub struct Measurements {
     pub handovers: Vec<HandoverRecord>,
-    /// The number of confirmed blocks from the first handover to the last vote.
+    /// The number of confirmed blocks from the test's first handover up to the failover pair's last vote.
     pub blocks: u64,
     /// The number of confirmed blocks that the validator never voted for, for any reason.
     pub blocks_without_vote: u64,
@@ -155,7 +155,8 @@ fn read(cluster: &Cluster, index: usize) -> Result<SentMessages, Failure> {
     Ok(SentMessages { votes, blocks })
 }
 
-/// Returns the slot of a logged Tower or notarize vote. Later Alpenglow votes wait for peers, so they do not count.
+/// Returns the slot of a logged Tower vote or Alpenglow notarize vote. Other Alpenglow votes give `None`, because they
+/// wait for other validators, so their timing does not show how fast this node votes.
 pub fn voted_slot(record: &Record, account: &[u8; 32]) -> Option<Slot> {
     match record.kind {
         RecordKind::Vote => {
@@ -179,7 +180,7 @@ fn chain(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     Ok(slots.into_iter().collect())
 }
 
-/// Returns the failover pair's leader slots in the first epoch, which is much longer than a demo.
+/// Returns the failover pair's leader slots in epoch 0. A demo ends long before that epoch does.
 fn leader_slots(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     let identity = cluster.pair_identity.to_string();
     let schedule: Value = cluster
@@ -189,7 +190,7 @@ fn leader_slots(cluster: &Cluster) -> Result<BTreeSet<Slot>, Failure> {
     Ok(schedule[&identity].as_array().into_iter().flatten().filter_map(Value::as_u64).collect())
 }
 
-/// A missed vote is blamed on a handover up to this many slots after the first vote of the machine that took over.
+/// For how many slots after the new voting machine's first vote a missed vote is still blamed on the handover.
 const SLOTS_AFTER: u64 = 4;
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use {
     tandem_wire::NodeMessage,
 };
 
-/// The lab validator and the `N` real validators of its cluster. Every array of `N` values has the order of the nodes.
+/// A validator that a test scripts, and the `N` real nodes of its cluster. Arrays of length `N` are indexed by node.
 pub struct Peer<const N: usize> {
     pub cluster: Cluster,
     pub network: Network<N>,
@@ -36,7 +36,7 @@ pub struct Peer<const N: usize> {
 }
 
 impl<const N: usize> Peer<N> {
-    /// Starts the `N` nodes of `spec`, of which the first is agave, and joins them as its absent validator `lab`.
+    /// Starts the `N` nodes of `spec`, agave first, and joins them as a scripted peer with validator `lab`'s keys.
     pub fn start(spec: ClusterSpec) -> Result<Self, Failure> {
         // Slots of 400 ms leave several validators enough time on a small machine.
         let spec = spec.slow_slots();
@@ -46,7 +46,8 @@ impl<const N: usize> Peer<N> {
     }
 
     /// Starts the first `N` nodes of `cluster` and joins them as a scripted peer, announcing `serve_repair` if given.
-    /// Waits only for the first `awaited` nodes, because a failover pair takes its identity once the chain moves.
+    /// It waits for vote connections only with the first `awaited` nodes, because a failover pair does not take its
+    /// staked identity, and so cannot connect, until the cluster produces blocks.
     pub fn join(mut cluster: Cluster, awaited: usize, serve_repair: Option<SocketAddr>) -> Result<Self, Failure> {
         for node in 0..N {
             cluster.start(node)?;
@@ -69,7 +70,7 @@ impl<const N: usize> Peer<N> {
         Builder { chain: &self.chain, leader: &self.identity, payer: &self.faucet, slot }
     }
 
-    /// Receives shreds and votes until `is_done` holds, and returns whether it did in time. Fails if a client exits.
+    /// Receives shreds and votes until `is_done` holds, and returns whether it did in time. Fails if a real node exits.
     pub fn wait(
         &mut self,
         timeout: Duration,

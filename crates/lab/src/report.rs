@@ -17,14 +17,14 @@ pub struct HandoverRecord {
     pub ms: f64,
     /// The time from the handover request until the machine that took over sent its first vote, if it did.
     pub first_vote_ms: Option<f64>,
-    /// The duration of the operator's command with its startup. `None` if a restarted primary took over by itself.
+    /// How long the `set-identity` process ran, or `None` if a restarted primary took the identity back by itself.
     pub command_ms: Option<f64>,
     pub phases_ms: BTreeMap<String, f64>,
     /// The number of confirmed blocks around this handover that the identity never voted for.
     pub slots_missed: u64,
     pub leader_slots_missed: u64,
     pub term: u64,
-    /// The outgoing machine's votes since the previous handover. `votes_after` has its successor's until the next.
+    /// The number of votes that the old voting machine sent between the previous handover and this one.
     pub votes_before: u64,
     pub votes_after: u64,
     pub blocks_before: u64,
@@ -185,7 +185,7 @@ impl Report {
     }
 }
 
-/// The handovers of a complete demo: planned, reclaim after a restart, after SIGKILL, and after SIGSTOP.
+/// The fewest handovers in a passing demo: a planned one, one to a restarted primary, and two after SIGKILL/SIGSTOP.
 const HANDOVERS_MIN: usize = 4;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Many handovers back and forth between two running machines, under load, without a restart.
+//! The soak test, which moves the identity back and forth between two running machines many times, under load.
 
 use {
     super::{
@@ -22,7 +22,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The slots without a leader slot that a planned handover waits for, like `wait-for-restart-window`.
+/// How many slots must remain until the validator's next leader slot for a planned handover to start.
 const IDLE_SLOTS: Slot = 3;
 /// The most slots that the standby may be behind when a handover starts.
 const BEHIND_MAX: Slot = 1;
@@ -162,7 +162,7 @@ impl Soak<'_> {
         Ok(())
     }
 
-    /// Pauses the voting machine with SIGSTOP. Every second time, waits first until it is producing a block.
+    /// Pauses the voting machine with SIGSTOP. Every other call does so in the middle of one of its leader slots.
     fn stop(&mut self, owner: usize) -> Result<(), Failure> {
         self.stops += 1;
         if self.stops.is_multiple_of(2) {

@@ -8,14 +8,14 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The timings of one handover that its `HandoverRecord` lacks.
+/// The extra timings that the soak test takes of each handover, to see how soon the old machine stops signing.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct HandoverTiming {
     /// The kind of handover: "planned", "unasked" (the voting machine got no request) or "stopped" (it was paused).
     pub kind: String,
     /// The duration of the `set-identity` command, including its startup.
     pub command_ms: f64,
-    /// When the standby's claim of the identity was known durable. The next field is when the old signer stopped.
+    /// When etcd confirmed the standby's takeover. `locked_unix_nanos` is when the old voting machine stopped signing.
     pub claimed_unix_nanos: Option<u64>,
     pub locked_unix_nanos: Option<u64>,
     /// When the former voting machine was resumed, if it had been paused with SIGSTOP.
@@ -23,8 +23,8 @@ pub struct HandoverTiming {
 }
 
 impl HandoverTiming {
-    /// Returns how long a machine could still sign after it had lost the identity in etcd, or resumed from a pause. It
-    /// is 0 if its etcd watch fired first, and `None` for a planned handover, where it stops signing beforehand.
+    /// Returns the ms that the old voting machine took to disable signing after the takeover or, if it was paused,
+    /// after it resumed. Returns `None` for a planned handover, in which it disables signing before the takeover.
     fn demotion_ms(&self) -> Option<f64> {
         let lost = self.claimed_unix_nanos?.max(self.woken_unix_nanos.unwrap_or_default());
         let locked = self.locked_unix_nanos?;
@@ -39,11 +39,11 @@ pub struct Memory {
     pub rss_mb: BTreeMap<String, u64>,
 }
 
-/// The votes and shreds that former owners sent after they had lost the identity.
+/// The numbers of votes and shreds that a machine still sent after the other machine had taken over the identity.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct LateSends {
     pub votes: u64,
-    /// The votes sent after losing the identity that the succeeding machine's vote history lacked. It must be 0.
+    /// The number of votes sent after losing the identity that the new voting machine did not know of. It must be 0.
     pub votes_past_the_tower: u64,
     /// The shreds that a machine sent after losing the identity, for leader slots that it had reserved earlier.
     pub shreds: u64,
@@ -75,7 +75,7 @@ pub struct SoakReport {
     pub audit: Verdict,
     pub nodes: Vec<NodeReport>,
     pub memory: Vec<Memory>,
-    /// The limit on memory growth, in words.
+    /// A sentence for the report that states how much a node's memory may grow during the test.
     pub memory_bound: String,
     pub seconds: f64,
     pub failures: Vec<String>,
@@ -85,10 +85,10 @@ pub struct SoakReport {
     pub turns: Vec<HandoverTiming>,
 }
 
-/// The allowed growth of a node's memory after the first tenth of the handovers, when its caches are full.
+/// How much a node's memory may grow during the test. The first tenth of the handovers is exempt, as caches fill.
 const GROWTH_PERCENT_MAX: u64 = 25;
 const GROWTH_MB_MAX: u64 = 64;
-/// The kinds of handovers: see `HandoverTiming::kind`.
+/// The report's name for a handover in which the voting machine is asked to release the identity first.
 pub const PLANNED: &str = "planned";
 pub const UNASKED: &str = "unasked";
 pub const STOPPED: &str = "stopped";

@@ -1,4 +1,4 @@
-//! Percentiles of times.
+//! Computes percentiles of measured durations for the test reports.
 
 use serde::Serialize;
 

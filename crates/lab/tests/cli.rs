@@ -1,4 +1,4 @@
-//! Tests which command lines the playground refuses, and with which messages.
+//! Tests which command lines `validator dev` refuses, and with which error messages.
 #![allow(clippy::unwrap_used)]
 
 use {

@@ -27,16 +27,16 @@ pub(crate) const PROBE: [u8; 1] = [0];
 /// Maps the local address of each socket that is being read to its counters.
 static BY_ADDRESS: Mutex<BTreeMap<SocketAddr, Weak<Arrivals>>> = Mutex::new(BTreeMap::new());
 
-/// Counts what has arrived on one socket.
+/// The numbers of ip echo probes and of all datagrams that one socket has received, for the reachability check.
 #[derive(Debug, Default)]
 pub struct Arrivals {
     pub(crate) probes: AtomicU64,
-    /// Counts all datagrams, including probes. Only UDP receivers keep this count.
+    /// The number of all datagrams received, including ip echo probes. It stays 0 on the socket of a QUIC server.
     pub(crate) datagrams: AtomicU64,
 }
 
 impl Arrivals {
-    /// Returns the counters of the socket bound to `local`, or `None` if no reader would notice a probe there.
+    /// Returns the arrival counters of the socket bound to `local`, or `None` if nothing is reading that socket.
     pub fn find(local: SocketAddr) -> Option<Arc<Self>> {
         BY_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner).get(&local)?.upgrade()
     }

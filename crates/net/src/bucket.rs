@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-/// A token bucket. Fractions are kept, so slow rates work.
+/// A token bucket. It counts fractions of tokens, so that it also works at rates below one token per second.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bucket {
     tokens: f64,

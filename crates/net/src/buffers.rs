@@ -6,7 +6,7 @@ use {
     std::{fmt, io, mem, os::fd::AsRawFd},
 };
 
-/// The command that lifts the kernel's limits. agave needs the same values, so one machine can run either validator.
+/// The command that raises the kernel's limits on socket buffer sizes to the values that agave requires too.
 pub const SYSCTL_COMMAND: &str = "sudo sysctl -w net.core.rmem_max=134217728 net.core.wmem_max=134217728";
 
 /// The buffer sizes of one socket in bytes.

@@ -1,7 +1,7 @@
-//! Limits the connections of a small listener, so that idle ones never keep a new client out.
+//! Limits the number of a listener's connections, so that idle ones never keep a new client out.
 //!
-//! At the limit, a new connection evicts the one that has been idle longest, of the client that has the most. A busy
-//! connection is never evicted.
+//! At the limit, a new connection evicts an idle one: it picks the client with the most connections, and closes that
+//! client's longest idle one. A connection that is serving a request is never evicted.
 
 use {
     std::{
@@ -13,7 +13,7 @@ use {
     tokio::task::JoinHandle,
 };
 
-/// Holds the tasks that serve connections, oldest first. `Client` tells their clients apart.
+/// A limit on a listener's open connections, with their tasks. `Client` identifies who opened a connection.
 pub struct ConnectionLimit<Client = IpAddr> {
     max: usize,
     open: Vec<(Client, Activity, JoinHandle<()>)>,
@@ -57,7 +57,7 @@ impl<Client: PartialEq> ConnectionLimit<Client> {
         Room::Evicted
     }
 
-    /// Spawns the task of a connection that reports when it is busy. Call `make_room` first.
+    /// Spawns `serve` for a new connection, with an `Activity` for marking itself busy. Call `make_room` first.
     pub fn insert<F: Future<Output = ()> + Send + 'static>(&mut self, from: Client, serve: impl FnOnce(Activity) -> F) {
         let activity = Activity(Arc::new(Mutex::new(Some(Instant::now()))));
         self.open.push((from, activity.clone(), tokio::spawn(serve(activity))));

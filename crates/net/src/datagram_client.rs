@@ -97,12 +97,12 @@ impl DatagramSender {
         });
     }
 
-    /// Sends a vote to all voters, at the rate that they accept. It never blocks: a full queue drops and counts.
+    /// Queues a vote for all voters without blocking. If the queue is full, the vote is dropped and counted as such.
     pub fn send(&self, message: impl Into<Bytes>) {
         self.enqueue(Kind::Vote, message.into());
     }
 
-    /// Sends like [`Self::send`], but votes take precedence when recent messages are repeated on a new connection.
+    /// Queues a certificate for all voters without blocking. Votes go first when the send rate is at its limit.
     pub fn send_certificate(&self, message: impl Into<Bytes>) {
         self.enqueue(Kind::Certificate, message.into());
     }
@@ -119,7 +119,8 @@ struct SenderTask {
     identity: TpuIdentity,
     links: HashMap<Pubkey, Link>,
     attempts: JoinSet<Attempt>,
-    /// Recent messages, repeated on new connections. A vote is sent only once, and a failover starts unconnected.
+    /// The latest votes and certificates, which are resent on each new connection. Otherwise the first votes after a
+    /// failover would be lost, because they are cast before this machine has connected to its peers.
     recent: RecentMessages,
     counters: Arc<DatagramSenderCounters>,
 }
@@ -283,6 +284,6 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
 const QUEUE_MAX: usize = 1_024;
 /// The interval at which lost and failed connections are retried.
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// After a change of identity, a refused or failed connection is retried this often, so that no vote misses its reward.
+/// The retry interval for connections just after an identity change. It is short, as late votes earn no reward.
 const QUICK_POLL_EVERY: Duration = Duration::from_millis(200);
 const QUICK_POLLS: u32 = 15;

@@ -76,7 +76,7 @@ impl DatagramPeers {
         NOT_ADMITTED.close(&closing);
     }
 
-    /// Disconnects and bans a misbehaving peer. The ban lasts only ten seconds, because it may have been an accident.
+    /// Disconnects a misbehaving peer and bans it, but only for ten seconds, because its fault may be accidental.
     pub fn ban(&self, peer: &Pubkey) {
         let closing = self.admission().ban(peer, Instant::now() + BAN);
         BANNED.close(&closing);
@@ -227,7 +227,7 @@ fn bump(counter: &AtomicU64) {
 }
 
 const BAN: Duration = Duration::from_secs(10);
-/// How long connections that were opened to a former identity stay open. Peers close them sooner when they move.
+/// How long after our identity change the incoming connections for the old identity stay open at most.
 const OLD_IDENTITY_GRACE: Duration = Duration::from_secs(3);
 const HANDSHAKES_MAX: usize = 4_000;
 /// The most connection attempts that quinn queues for `accept`.

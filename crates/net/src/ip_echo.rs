@@ -82,8 +82,8 @@ pub struct IpEchoServer {
 }
 
 impl IpEchoServer {
-    /// Starts the server on `handle`. `shred_version` is called for each response, because an entrypoint may learn it
-    /// late. Each connection may use two file descriptors: its own, and one to probe the caller's ports.
+    /// Starts the ip echo server. It calls `shred_version` for each response, because this node may learn its version
+    /// only later. Each connection may use two file descriptors: its own, and one to probe the caller's ports.
     pub fn spawn(
         handle: &Handle,
         listener: TcpListener,
@@ -136,7 +136,7 @@ struct Permit {
 }
 
 impl Permit {
-    /// Takes a permit unless the server is full or `ip` has one. Loopback may have several, for test clusters.
+    /// Admits a connection unless the server is full or already serves `ip`. Loopback may have several, for tests.
     fn take(server: &Arc<Server>, ip: IpAddr) -> Option<Self> {
         let mut busy = server.busy.lock().unwrap_or_else(PoisonError::into_inner);
         if busy.connections >= server.connections_max || (!ip.is_loopback() && !busy.addresses.insert(ip)) {

@@ -1,4 +1,4 @@
-//! The received packets, and the bounded, non-blocking links that carry them to the node's stages.
+//! The types of received packets, and `Link`, the bounded non-blocking queue that carries them to the node's stages.
 
 use {
     crossbeam_channel::{Sender, TrySendError},
@@ -48,7 +48,7 @@ pub trait Link<T>: Send + Sync {
     /// Wakes the consumer after one or more items were enqueued.
     fn wake(&self);
 
-    /// Returns how full the queue is. A QUIC server stops reading before it would have to drop a transaction.
+    /// Returns how full the queue is, so that a QUIC server can pause reading instead of dropping transactions.
     fn fill_percent(&self) -> usize {
         0
     }
@@ -62,7 +62,7 @@ impl<T> Clone for Outlet<T> {
     }
 }
 
-/// The result of offering an item to a link.
+/// The result of trying to add an item to a bounded queue (`Link`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OfferOutcome {
     Taken,

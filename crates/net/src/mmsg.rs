@@ -79,10 +79,10 @@ impl RecvBatch {
     }
 }
 
-/// Sends up to `BATCH` messages, and returns how many the kernel took: at least one, or an error about the first.
+/// Sends up to `BATCH` messages with `sendmmsg`, and returns how many were sent. Fails only if the first one fails.
 ///
-/// The datagrams of one message have the same address and, except for a shorter last one, the same length. They pass
-/// the network stack as one packet, which the network card or the kernel splits at the end (UDP segmentation offload).
+/// A message is a group of datagrams for one address, all of one length except for a shorter last one. It passes the
+/// network stack as one packet, which the network card or the kernel then splits (UDP segmentation offload).
 pub(crate) fn send(socket: &UdpSocket, messages: &[&[(SocketAddr, &[u8])]]) -> io::Result<usize> {
     let messages = &messages[..messages.len().min(BATCH)];
     let names: Vec<SockAddr> = messages.iter().map(|message| SockAddr::from(message[0].0)).collect();

@@ -42,7 +42,7 @@ impl UdpTarget {
     }
 }
 
-/// Describes this node and its neighbours for one round of the check.
+/// The input for checking that this node's ports are reachable: its addresses, and the peers that can probe them.
 #[derive(Debug)]
 pub struct PortCheck {
     pub bind: IpAddr,
@@ -50,7 +50,7 @@ pub struct PortCheck {
     pub announced: SocketAddr,
     /// The ports to probe. The gossip port is one of them.
     pub targets: Vec<UdpTarget>,
-    /// The counters of the shred port, if that port is announced at the gossip IP address.
+    /// The packet counters of the TVU port, if it is at the gossip IP address. Shreds there prove that address works.
     pub shreds: Option<Arc<Arrivals>>,
     /// The gossip addresses of the entrypoints, which are asked to probe our ports before any other peer.
     pub entrypoints: Vec<SocketAddr>,
@@ -62,11 +62,11 @@ pub struct PortCheck {
 /// The result of probing the UDP ports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// `probers` see this node at its announced address. `closed` names each port that their probes did not reach.
+    /// The ip echo servers `probers` sent probes to our announced address. `closed` lists the ports that got none.
     Probed { closed: Vec<String>, probers: Vec<SocketAddr> },
-    /// The announced address does not lead to this machine. The text gives the evidence.
+    /// The address that we announce in gossip does not lead to this machine. The text says how that was found.
     WrongAddress(String),
-    /// The announced address is this machine's, but no ip echo server sends probes to it. The text has details.
+    /// Our announced address is right, but cannot be probed, because ip echo servers see us at another address.
     OtherRoute(String),
     /// The check could not tell whether the ports are reachable. The text says why.
     NotChecked(String),
@@ -111,8 +111,8 @@ impl PortCheck {
         }
     }
 
-    /// Returns the UDP ports that no probe reaches, and nothing if it has no evidence. It is cheap enough to run every
-    /// few seconds: it normally makes two requests to one prober, and takes about two seconds if a port is closed.
+    /// Returns the UDP ports that ip echo probes fail to reach, or none if the check is inconclusive. It can run every
+    /// few seconds, because it normally makes only two requests. It takes about two seconds if a port is closed.
     pub fn spot_check(&self) -> Vec<String> {
         let counts = || self.targets.iter().map(|target| target.arrivals.probes.load(Relaxed));
         let before: Vec<u64> = counts().collect();
@@ -158,7 +158,8 @@ impl PortCheck {
         (!probers.is_empty()).then_some(false)
     }
 
-    /// Lists the ip echo servers to ask. Local ones bypass our firewall, so only a loopback cluster uses them.
+    /// Returns the ip echo servers to ask for probes. Those on this machine are left out, because their probes would
+    /// bypass its firewall, unless the whole cluster runs on loopback.
     fn probers(&self) -> Vec<SocketAddr> {
         let is_outside = |prober: &&SocketAddr| match self.announced.ip().is_loopback() {
             true => **prober != self.announced,
@@ -173,7 +174,7 @@ impl PortCheck {
         probers
     }
 
-    /// Returns the address to send requests from, so that a machine with several is probed at the announced one.
+    /// Returns the source IP for ip echo requests. Probes go to that address, so it should be the one we announce.
     fn source(&self) -> Option<IpAddr> {
         match self.bind.is_unspecified() {
             true => Some(self.announced.ip()).filter(|ip| is_local(*ip)),
@@ -190,7 +191,7 @@ impl PortCheck {
         }
     }
 
-    /// Returns for each target whether a probe of `prober` reached it. Ports that stay silent are probed again.
+    /// Asks the ip echo server `prober` to probe each UDP port, retrying silent ones. Returns which were reached.
     fn send_probes(&self, prober: SocketAddr) -> Result<Vec<bool>, IpEchoError> {
         let counts = || self.targets.iter().map(|target| target.arrivals.probes.load(Relaxed));
         let before: Vec<u64> = counts().collect();
@@ -217,8 +218,8 @@ impl PortCheck {
         Ok(seen)
     }
 
-    /// Reports a port as closed if the probes of at least half of the working ip echo servers missed it. A tie counts
-    /// as closed, because a firewall often admits the failover partner and nobody else.
+    /// Reports a port as closed if the probes of at least half of the working ip echo servers missed it. Half is enough
+    /// because one of two servers may be our failover partner, which a firewall often admits when it blocks all others.
     fn judge_ports(&self, mut results: Vec<(SocketAddr, Vec<bool>)>) -> Outcome {
         let is_blank = |reached: &[bool]| !reached.contains(&true);
         let blank: Vec<SocketAddr> =
@@ -248,7 +249,7 @@ impl PortCheck {
     }
 }
 
-/// Repeats a request while the server hangs up at once: it serves one connection at a time for each address.
+/// Sends an ip echo request, and retries if the server hangs up because it still serves another request of ours.
 fn ask_patiently(prober: SocketAddr, source: Option<IpAddr>, request: &Request) -> Result<Response, IpEchoError> {
     let is_busy = |error: &IpEchoError| match error {
         IpEchoError::Unreachable { source, .. } => {
@@ -266,7 +267,7 @@ fn ask_patiently(prober: SocketAddr, source: Option<IpAddr>, request: &Request) 
     ip_echo::ask(prober, source, request)
 }
 
-/// Waits for a condition. It counts polls instead of reading a clock, so a paused process does not lose its wait.
+/// Waits up to `limit` for `condition`. It counts polls, so time in which the process is paused does not count.
 fn wait_until(limit: Duration, condition: impl Fn() -> bool) -> bool {
     for _ in 0..limit.as_millis() / POLL.as_millis() {
         if condition() {
@@ -286,6 +287,6 @@ const PROBE_WAIT: Duration = Duration::from_millis(200);
 /// The wait after the last probe, which gives a socket's reader time to catch up on a busy machine.
 const LAST_PROBE_WAIT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
-/// The attempts to reach a busy ip echo server. They outlast the 5 s that it may spend on a filtered TCP port.
+/// How often a busy ip echo server is tried. That takes 6 s, because our previous request can occupy it for 5 s.
 const BUSY_ATTEMPTS: usize = 30;
 const BUSY_PAUSE: Duration = Duration::from_millis(200);

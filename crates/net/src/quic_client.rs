@@ -195,7 +195,8 @@ fn quinn_config(identity: &TpuIdentity) -> Result<ClientConfig, NetError> {
     Ok(config)
 }
 
-/// This timeout and the next two constants are those of solana-tpu-client-next-4.4.0/src/quic_networking.rs.
+/// The idle timeout of QUIC connections to TPUs. It, `KEEP_ALIVE` and `INITIAL_WINDOW_BYTES` are agave's values
+/// (solana-tpu-client-next-4.4.0/src/quic_networking.rs).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 const INITIAL_WINDOW_BYTES: u64 = 128 * PACKET_BYTES_MAX as u64;

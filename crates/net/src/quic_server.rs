@@ -1,5 +1,5 @@
 //! The TPU's QUIC server. Each stream carries one transaction. A slow stream is dropped, and an empty or oversized one
-//! closes its connection. While the link to the node is full, QUIC's flow control makes senders wait.
+//! closes its connection. While the queue of received transactions is full, QUIC's flow control makes senders wait.
 
 mod admission;
 mod throttle;
@@ -39,12 +39,12 @@ pub struct QuicServerOptions {
     pub unstaked_connections_max: usize,
     pub connections_per_staked_peer: usize,
     pub connections_per_unstaked_peer: usize,
-    /// The connection rate per IP address, with bursts of ten times as many. Local clusters need a higher one.
+    /// The rate limit on new connections from one IP address. A burst may use ten minutes' worth at once.
     pub connections_per_ip_per_minute: u32,
     pub handshakes_per_second: f64,
     pub handshake_burst: f64,
     pub streams_per_ms: u64,
-    /// The stream rate limit of one unstaked peer under normal load. The next field applies under high load.
+    /// The stream rate limit of one unstaked peer under normal load. The `_crowded` limit replaces it under high load.
     pub unstaked_streams_per_second: u64,
     pub unstaked_streams_per_second_crowded: u64,
     pub transaction_bytes_max: usize,
@@ -179,7 +179,8 @@ impl Drop for QuicServer {
 struct Server {
     admission: Mutex<Admission<Connection>>,
     room: Arc<Semaphore>,
-    /// The locks at which unstaked and staked connections wait while the output queue is full, so only two poll it.
+    /// One lock for unstaked connections and one for staked ones. While the queue of received transactions is full,
+    /// only a lock's holder polls it for room, and all other connections sleep on the lock.
     waiting: [tokio::sync::Mutex<()>; 2],
     options: QuicServerOptions,
     stakes: StakeLookup,
@@ -388,11 +389,11 @@ fn bump(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Agave's close codes and texts (solana-streamer-4.4.0/src/nonblocking/quic.rs).
+/// agave's QUIC close code and text for a dropped connection (solana-streamer-4.4.0/src/nonblocking/quic.rs).
 const CLOSE_DROPPED: (VarInt, &[u8]) = (VarInt::from_u32(1), b"dropped");
 const CLOSE_INVALID: (VarInt, &[u8]) = (VarInt::from_u32(5), b"invalid_stream");
 const CONNECTION_WINDOW: VarInt = VarInt::from_u32(8 * 1024 * 1024);
-/// The output queue's fill level at which staked streams wait. The margin is for threads that enqueue concurrently.
+/// How full the received-transaction queue is when staked senders must wait. The rest is for reads in progress.
 const STAKED_FILL_PERCENT: usize = 90;
 const UNSTAKED_FILL_PERCENT: usize = 50;
 const POLL_ROOM_EVERY: Duration = Duration::from_millis(1);

@@ -30,8 +30,8 @@ use {
 pub const ALPN_TPU: &[u8] = b"solana-tpu";
 pub(crate) const ALPN_ALPENGLOW: &[u8] = b"alpenglow-v1";
 
-/// The identity that our QUIC endpoints present. Clones share it, and a change applies to new connections. `TpuSender`
-/// closes its older ones. The server keeps them, like agave's, because they need no further signature.
+/// The TLS identity of our QUIC endpoints, shared by all clones. After a change, `TpuSender` reconnects with the new
+/// key. The TPU server keeps its connections, as agave does, because only a handshake uses the key.
 #[derive(Clone)]
 pub struct TpuIdentity {
     certified: Arc<ArcSwap<CertifiedKey>>,
@@ -165,7 +165,8 @@ pub(crate) fn peer_pubkey(connection: &quinn::Connection) -> Option<Pubkey> {
     }
 }
 
-/// Returns the TLS server name for `peer`. It is not verified, but keys the server's tokens (solana-tls-utils-4.4.0).
+/// Returns the TLS server name for `peer`, as in solana-tls-utils-4.4.0. Nobody verifies it, but it must differ between
+/// peers, because the client stores each server's QUIC tokens under its name.
 pub(crate) fn server_name(peer: std::net::SocketAddr) -> String {
     // A colon is not allowed in a host name.
     format!("{}.{}.sol", peer.ip().to_string().replace(':', "-"), peer.port())

@@ -15,7 +15,7 @@ use {
 #[derive(Default)]
 pub struct Counters {
     counts: Counts,
-    /// The counters that the UDP receiver threads update directly. The QUIC endpoints do the same in the next fields.
+    /// The counters of received and dropped UDP packets, which the receiver threads update directly.
     pub udp: Arc<UdpCounters>,
     pub quic: Arc<QuicServerCounters>,
     pub alpenglow: Arc<DatagramCounters>,
@@ -52,7 +52,7 @@ impl Counters {
             .collect()
     }
 
-    /// Returns all counters, including the network's, the log's and zeros. An alert needs the 0 to see an increase.
+    /// Returns all counters by name. Zeros are included, so that a Prometheus alert can see a counter's first increase.
     pub fn with_zeros(&self) -> BTreeMap<&'static str, u64> {
         let (udp, quic, alpenglow) = (&self.udp, &self.quic, &self.alpenglow);
         let sent = &self.alpenglow_sent;

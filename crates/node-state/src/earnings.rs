@@ -55,12 +55,12 @@ impl Earnings {
         self.lock().epoch_total = total;
     }
 
-    /// Returns the records of our blocks that the cluster has finalized or skipped since the last call.
+    /// Returns the earnings of each block of ours that was finalized or skipped since the last call, for saving.
     pub fn take_unsaved(&self) -> VecDeque<BlockDetail> {
         std::mem::take(&mut self.lock().unsaved)
     }
 
-    /// Returns the total earnings, and the records of our newest blocks.
+    /// Returns the total earnings, and the earnings of each of our newest blocks.
     pub fn report(&self) -> EarningsReport {
         let state = self.lock();
         EarningsReport {
@@ -75,7 +75,7 @@ impl Earnings {
     }
 }
 
-/// The counts of what the scheduler and its admission checks did with transactions and bundles.
+/// The block production scheduler's metrics: dropped and waiting transactions, and the outcomes of bundles.
 pub struct SchedulerMetrics {
     /// Counts the transactions that were dropped before their execution, by reason.
     pub dropped: Tally<9>,
@@ -85,7 +85,7 @@ pub struct SchedulerMetrics {
 }
 
 impl SchedulerMetrics {
-    /// Publishes how many ordinary transactions wait for a block.
+    /// Publishes how many transactions outside bundles wait in the scheduler for one of our blocks.
     pub fn set_waiting(&self, transactions: usize) {
         self.waiting.store(transactions, Relaxed);
     }
@@ -114,7 +114,7 @@ impl Default for SchedulerMetrics {
     }
 }
 
-/// The most block records that wait for finalization, and the most that wait to be written to disk.
+/// The most blocks of ours whose earnings wait for finalization. As many again may wait to be written to disk.
 const WAITING_MAX: usize = 4_096;
 const SHOWN_MAX: usize = 16;
 

@@ -1,6 +1,6 @@
-//! Records the newest finalized slots, and whether our vote account's votes counted, whichever machine cast them.
+//! Tracks the newest finalized slots, and whether our vote account's vote counted in each, whichever machine cast it.
 //!
-//! The status, the metrics and the dashboard show this record. Failover decides by the role crate's `vote_log.rs`.
+//! It serves only the status, the metrics and the dashboard. Failover decisions use the role crate's `vote_log.rs`.
 
 use {
     std::{
@@ -16,18 +16,19 @@ use {
 };
 
 pub struct FinalizedSlots {
-    /// Slots counted by where our vote was included: a consensus `certificate`, only the `reward` one, or `none`.
+    /// The number of slots in which our Alpenglow vote was in a consensus certificate (label `certificate`), only in
+    /// the reward certificate (`reward`), or in neither (`none`).
     pub inclusion: Tally<3>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The newest slots, each with what finalized blocks prove about its block and our vote.
+    /// The newest finalized or skipped slots: whether we led each, if it has a block, and if our vote counted.
     lines: VecDeque<SlotLine>,
-    /// The slots with unpaid vote rewards in which a certificate includes our vote, even one that is in no block.
+    /// The slots for which we have seen our vote in any certificate, kept until their vote rewards are paid.
     certified: BTreeSet<Slot>,
-    /// Where our vote was included (the `inclusion` label) in the latest slots whose vote rewards were paid.
+    /// For each recently rewarded slot, the kind of certificate that had our vote: `certificate`, `reward` or `none`.
     settled: VecDeque<&'static str>,
 }
 
@@ -57,7 +58,7 @@ impl FinalizedSlots {
         }
     }
 
-    /// Counts the outcome of `slot` once a finalized block has paid its vote rewards. Later certificates do not count.
+    /// Records whether our vote for `slot` was rewarded. Call it when the block that pays that slot is finalized.
     pub fn settled(&self, slot: Slot, is_paid: bool) {
         let mut state = self.lock();
         let (outcome, label) = if is_paid { (InclusionOutcome::Paid, REWARD) } else { (InclusionOutcome::Lost, NONE) };
@@ -106,9 +107,9 @@ fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, length_max: usize) {
 const CERTIFICATE: &str = "certificate";
 const REWARD: &str = "reward";
 const NONE: &str = "none";
-/// The number of slots kept, which is about half a minute.
+/// The number of recent finalized slots kept for the status and the dashboard, which covers about half a minute.
 const LINES_MAX: usize = 96;
-/// The most slots remembered while their vote rewards are unpaid. Payment normally takes eight slots.
+/// The most slots kept in `State::certified` until their vote rewards are paid, which normally takes eight slots.
 const UNSETTLED_MAX: usize = 1_024;
 const SETTLED_MAX: usize = 100;
 

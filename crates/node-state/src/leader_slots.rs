@@ -14,11 +14,11 @@ use {
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
 };
 
-/// A tracker of lost leader slots. The producer reports what it did in each, and replay reports what was finalized.
+/// A tracker of our leader slots that got no finalized block, with the cause that block production gave for each.
 #[derive(Default)]
 pub struct LeaderSlots(Mutex<State>);
 
-/// This machine's role and progress at the time of a new root.
+/// Whether this machine holds the identity and has caught up, which decides if lost leader slots are blamed on it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Machine {
     /// The number of the ownership period in which this machine holds the identity, or `None` on a standby.
@@ -44,9 +44,9 @@ pub(crate) struct LostWindow {
 
 #[derive(Default)]
 struct State {
-    /// The producer's reports about slots whose window is not finalized yet.
+    /// For each of our leader slots in a window not yet finalized, whether its block was sent, or else why not.
     reports: BTreeMap<Slot, Report>,
-    /// The cluster's tip when this process had first caught up. Earlier windows are history that it only replays.
+    /// The cluster's tip when this process first caught up. Leader windows lost before it are not reported.
     watched_after: Option<Slot>,
     ownership: Option<Ownership>,
     /// Our slots in the current leader window that have no finalized block.
@@ -63,7 +63,7 @@ enum Report {
 #[derive(Clone, Copy)]
 struct Ownership {
     term: u64,
-    /// The cluster's tip when this machine took over the identity. Only later leader windows count against it.
+    /// The cluster's tip when this machine took the identity. It is blamed only for leader windows lost after that.
     after: Slot,
 }
 
@@ -190,7 +190,8 @@ impl State {
 }
 
 impl Streak {
-    /// Counts a lost window, unless the whole cluster has made no block since the window counted before it.
+    /// Adds a lost leader window to the streak, if it directly follows the previous one or another leader's block was
+    /// finalized between them. Otherwise the whole cluster has stalled, which is not this machine's fault.
     fn add(&mut self, first_slot: Slot) {
         let is_adjacent = self.newest.is_some_and(|newest| newest + NUM_CONSECUTIVE_LEADER_SLOTS == first_slot);
         if self.has_other_block_since || is_adjacent {
@@ -224,6 +225,6 @@ impl Report {
 }
 
 const WINDOWS_FOR_PROBLEM: u64 = 3;
-/// The most producer reports about leader slots that are kept while the cluster finalizes nothing.
+/// The most unfinalized leader slots whose outcome is kept. It bounds memory while the cluster finalizes nothing.
 const REPORTS_MAX: usize = 4_096;
 const REMEDY: &str = "check this machine's firewall, its clock and the store's latency, or hand over to the standby";

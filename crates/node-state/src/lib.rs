@@ -1,7 +1,7 @@
 //! Holds the state and metrics that a running node's stages publish, and exports them to Prometheus and InfluxDB.
 //!
-//! JSON-RPC and the admin socket read the same values. This crate knows no stage or link, and makes no protocol
-//! decision. Read `node_state.rs` first.
+//! JSON-RPC and the admin socket read the same values. This crate does not depend on the stages or their queues, and
+//! makes no protocol decision. Read `node_state.rs` first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -22,7 +22,7 @@ use {
 const ROLES: [&str; 9] =
     ["STARTING", "STANDBY", "ACQUIRED", "RECOVERED", "CAUGHT_UP", "ACTIVE", "HALT_LEAD", "HALT_VOTE", "LOCKED"];
 
-/// The current metrics of one link between stages.
+/// The current metrics of one bounded queue between two of the node's stages.
 pub struct LinkState {
     pub name: &'static str,
     pub waiting: usize,
@@ -81,7 +81,7 @@ fn behind(status: &NodeStatus) -> f64 {
     status.slots_behind.map_or(f64::NAN, |slots| slots as f64)
 }
 
-/// Adds the health verdict, which the status already contains, so that a scrape never waits for etcd.
+/// Adds the health check metrics. It uses the results cached in the node's status, so a scrape never waits for etcd.
 fn health(page: &mut Page, health: &Health) {
     let number = |level| match level {
         Level::Fine => 0_u8,
@@ -119,7 +119,7 @@ fn stream(page: &mut Page, metrics: &Metrics, status: &NodeStatus) {
     }
 }
 
-/// Adds one series for each kind of problem, so that an alert can tell an absent problem from an absent node.
+/// Adds a gauge for every kind of operator problem, even at 0, so that a missing series means that the node is down.
 fn problems(page: &mut Page, present: &[Problem]) {
     let is_present = |name: &str| present.iter().any(|problem| problem.kind == name);
     let series = ProblemKind::ALL.map(|kind| (kind.name(), u64::from(is_present(kind.name()))));

@@ -148,7 +148,7 @@ pub struct Slots {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Production {
-    /// The identity of our vote account.
+    /// The node identity that our vote account names, whose leader slots count as ours.
     pub node: Option<Pubkey>,
     pub epoch: Epoch,
     /// The leader slots of our identity since this process started.

@@ -32,7 +32,7 @@ pub struct NodeState {
     pub root: AtomicU64,
     /// The slot that voters with a third of the stake have reached. Any stage that sees votes updates it.
     pub cluster_tip: AtomicU64,
-    /// The cluster's tip, computed without our own vote account.
+    /// The cluster's newest slot as estimated from other validators' votes alone, without those of our vote account.
     pub others_tip: AtomicU64,
     pub reach: Mutex<ClusterTipTracker>,
     /// The newest slot for which our vote account's vote was seen in gossip, on the vote port or in a certificate.
@@ -41,7 +41,7 @@ pub struct NodeState {
     pub own_tower_votes: OwnTowerVotes,
     /// The Alpenglow votes that this process has sent, written by the voting stage.
     pub own_votes: OwnVotes,
-    /// Whether our repair requests have reached a third of the stake; written by the repair stage.
+    /// Whether peers with a third of the stake have received our repair requests, so they could have sent newer slots.
     pub others_asked: AtomicBool,
     /// Whether a valid Alpenglow certificate has arrived; written by the Votor stage.
     pub has_certificate: AtomicBool,
@@ -73,9 +73,9 @@ pub struct NodeState {
     /// The latencies of recording and sending votes, written by the voting stage.
     pub vote_path: VotePath,
     pub metrics: Metrics,
-    /// Whether our Alpenglow votes count in this epoch and the foreseeable ones; written by the replay stage.
+    /// Whether our vote account is admitted as an Alpenglow voter in this epoch and coming ones. Replay writes it.
     pub standing: ArcSwapOption<AdmissionReport>,
-    /// Whether the cluster has rules that this version lacks. It determines the exit status.
+    /// Whether replay stopped because this release does not support the cluster's features. It changes the exit code.
     pub lacks_rules: AtomicBool,
     /// Whether the node is stopping only to restart from a newer snapshot; written by the role stage.
     pub is_restarting: AtomicBool,
@@ -156,7 +156,8 @@ impl NodeState {
     }
 
     /// Notes a certificate for `slot`, whose `signers` each cast one of `votes`. Returns whether it has a vote of our
-    /// account that this process did not send. An unstaked standby sees the voting machine's votes only this way.
+    /// account that another process sent. A standby is unstaked and receives no votes, so certificates are the only
+    /// place where it sees those of the voting machine.
     pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
         let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
         if has_ours {

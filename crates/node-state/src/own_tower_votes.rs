@@ -15,7 +15,8 @@ pub struct OwnTowerVotes {
 }
 
 impl OwnTowerVotes {
-    /// Remembers a vote as ours. Call this before sending, so that its echo is not blamed on a duplicate instance.
+    /// Remembers that this process sends this vote. Call it before sending, or the vote could come back from the
+    /// network first and look like that of a duplicate instance.
     pub fn note_sent(&self, slot: Slot, signature: Signature) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.len() >= KEPT_MAX {
@@ -24,7 +25,7 @@ impl OwnTowerVotes {
         released.push_back((slot, signature));
     }
 
-    /// Returns whether this process did not send this vote of our account. Votes too old to remember return false.
+    /// Returns whether another process sent this vote of our account. Returns false if the vote is too old to tell.
     pub fn is_foreign(&self, slot: Slot, signature: &Signature) -> bool {
         let released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         let is_forgotten = released.len() >= KEPT_MAX && released.front().is_some_and(|(oldest, _)| slot <= *oldest);

@@ -18,12 +18,13 @@ pub struct OwnVotes {
 }
 
 impl OwnVotes {
-    /// Creates an empty record for a cluster that was restarted at `begins_after`, which is 0 without a restart.
+    /// Creates an empty list of sent votes. `begins_after` is the slot of a cluster restart, or 0 if there was none.
     pub fn after(begins_after: Slot) -> Self {
         Self { begins_after, ..Self::default() }
     }
 
-    /// Remembers a vote as ours, once. Call this before sending, so its echo is not blamed on a duplicate instance.
+    /// Remembers that this process sends `vote`. Call it before sending, or the vote could come back from the network
+    /// first and look like that of a duplicate instance.
     pub fn note_sent(&self, vote: Vote) {
         let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         if released.contains(&vote) {
@@ -35,7 +36,8 @@ impl OwnVotes {
         released.push_back(vote);
     }
 
-    /// Returns whether this process sent no vote for `slot` that matches `may_be`. Forgotten slots return false.
+    /// Returns whether a vote of our account for `slot` came from another process, because none that we sent matches
+    /// `may_be`. Returns false if the slot is too old to tell.
     pub fn is_foreign(&self, slot: Slot, may_be: impl Fn(&Vote) -> bool) -> bool {
         let released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
         let is_forgotten = released.len() >= KEPT_MAX && released.front().is_some_and(|oldest| slot <= oldest.slot());

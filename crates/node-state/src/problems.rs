@@ -1,4 +1,4 @@
-//! The node's current problems. Whoever watches a condition raises and clears its kind, and the status shows them all.
+//! Lists the conditions that an operator should fix. The stages raise and clear them, and the node's status shows them.
 
 use {
     std::{

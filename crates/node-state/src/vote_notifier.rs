@@ -22,7 +22,8 @@ impl VoteNotifier {
         Self { subscribers: broadcast::Sender::new(behind_max), latest: Mutex::default() }
     }
 
-    /// Publishes a vote if it is its account's newest. The caller verifies its authorized voter, which bounds memory.
+    /// Publishes a vote to subscribers if it is its account's newest. The caller must have verified the authorized
+    /// voter, because every vote account gets a map entry, and forged accounts would grow that map without bound.
     pub fn notify(&self, transaction: &VersionedTransaction) {
         if self.subscribers.receiver_count() == 0 {
             return;

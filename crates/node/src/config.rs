@@ -35,8 +35,9 @@ pub struct Threads {
 }
 
 impl Default for Threads {
-    /// Sizes the thread pools by the core count. More than 16 threads only add wake-ups, as mainnet's blocks have a
-    /// parallelism of under 3 and one thread schedules our own. JSON-RPC leaves one core free.
+    /// Sizes the thread pools by the core count, and leaves one core free of JSON-RPC. The execution pools stop at 16
+    /// threads because more would idle: mainnet's blocks allow fewer than three transactions in parallel on average,
+    /// and our own blocks are limited by their single scheduler thread.
     fn default() -> Self {
         let cores = crate::workers::cores();
         let (replay, block_production, sigverify) = (cores.min(16), cores.min(16), cores.min(16));
@@ -61,7 +62,7 @@ pub struct Config {
     pub archives: PathBuf,
     /// The settings for writing snapshots, or `None` to write none.
     pub write_snapshots: Option<SnapshotConfig>,
-    /// Whether to start from a snapshot archive even if the last run's state is newer.
+    /// Whether to start from a snapshot archive even if the accounts already on disk are at a newer slot.
     pub always_from_archives: bool,
     pub accounts: PathBuf,
     /// Additional folders over which the accounts store spreads its data files.
@@ -96,13 +97,13 @@ pub struct Config {
     /// Whether a ledger folder that was last used with etcd may switch to a file vote store (`--leave-etcd`).
     pub leave_etcd: bool,
     pub roles: FailoverConfig,
-    /// This machine's priority, if `--failover auto` is set.
+    /// This machine's `--failover-priority` (a higher one takes over sooner), or `None` without `--failover auto`.
     pub auto: Option<u8>,
     /// Use the portable implementations of all cryptography instead of the hand-written SIMD code.
     pub portable_crypto: bool,
     /// Whether the process may execute its command line again, to restart from a newer snapshot.
     pub may_restart: bool,
-    /// The feature gates unknown to this version that may activate, and the known behavior that each is mapped to.
+    /// How to treat feature gates whose ids this release does not know (`--allow-unknown-feature`, `--feature`).
     pub features: tandem_types::FeatureSettings,
     pub log: Option<PathBuf>,
     pub release_log: Option<PathBuf>,
@@ -117,7 +118,7 @@ pub struct Config {
 #[derive(Clone, Debug)]
 pub struct Grpc {
     pub address: SocketAddr,
-    /// The files of the certificate chain and of its key.
+    /// The paths of the gRPC server's TLS certificate chain and of its private key.
     pub tls: Option<[PathBuf; 2]>,
     pub settings: tandem_grpc::Settings,
 }
@@ -133,7 +134,7 @@ pub struct LeaderConfig {
     pub builder_percent_max: u64,
     pub own_shred_receivers: Vec<SocketAddr>,
     pub retransmit_shred_receivers: Vec<SocketAddr>,
-    /// The time over which a block is filled. `None` derives it from the block's time, and zero turns pacing off.
+    /// The time over which a leader spreads a block's transactions. `None` derives it from the slot time; 0 is off.
     pub pacing_fill_time: Option<Duration>,
     /// The stakes that the TPU's QUIC servers assume for these nodes, instead of their stakes on chain.
     pub stake_overrides: HashMap<Pubkey, u64>,
@@ -179,10 +180,11 @@ pub struct FailoverConfig {
     pub on_store_loss: tandem_role::OnLoss,
     pub require_tower: bool,
     pub adopt_chain_tower: bool,
-    /// `--do-not-require-vote-history`. Unlike `adopt_chain_tower`, it still uses a vote history file in the ledger.
+    /// Whether to act as with `--adopt-chain-tower` if neither the vote store nor the ledger folder has a usable vote
+    /// history (`--do-not-require-vote-history`).
     pub is_history_optional: bool,
     pub intent_deadline: Duration,
-    /// The time for which a write is retried before the vote store counts as lost.
+    /// How long a write to the vote store is retried before the node treats the store as unreachable.
     pub write_timeout: Duration,
 }
 
@@ -232,8 +234,8 @@ impl Network {
     }
 }
 
-/// The file in the ledger folder with the URL path that offers every JSON-RPC method despite the minimal API. Like the
-/// admin socket, it is open only to the validator's user.
+/// The name of the file in the ledger folder that holds a secret URL path, under which the node serves all JSON-RPC
+/// methods even if its public API is minimal. Only the validator's Unix user can read the file.
 pub const OPERATOR_RPC_PATH_FILE: &str = "operator-rpc-path";
 
 /// The addresses to announce in gossip instead of the sockets' local ones.

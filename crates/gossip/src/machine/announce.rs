@@ -11,8 +11,8 @@ use {
 
 #[derive(Default)]
 pub(super) struct Announcement {
-    /// The addresses that got our contact info directly and have not pinged us since. Only one ping of each causes a
-    /// resend, so forged pings cannot make this node send more.
+    /// The addresses to which we sent our contact info after an identity change, and that have not pinged us since. We
+    /// resend it only after an address's first ping, so that forged pings cannot make us send more.
     not_pinged: BTreeSet<SocketAddr>,
     repeats: BTreeSet<(MonoTime, SocketAddr)>,
 }
@@ -62,6 +62,7 @@ impl Gossip {
 
 /// The most nodes that get our contact info directly after an identity change. The others learn it from them.
 const NODES_MAX: usize = 200;
-/// The delays from our pong to resending our contact info. agave checks a packet batch's pushes before its pongs.
+/// The delays after answering a peer's ping at which we push our contact info to it again. A push sent with the pong
+/// could be dropped as unverified, because agave handles the pushes in a batch of packets before the pongs.
 const AFTER_PONG: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(30)];
 const REPEATS: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(600)];

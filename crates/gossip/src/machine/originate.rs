@@ -17,7 +17,7 @@ use {
 };
 
 impl Gossip {
-    /// Switches to the identity in `contact`, and pushes it at once with an outset later than any known one.
+    /// Switches to the identity in `contact` and pushes it, with a later `outset` so that peers replace their copy.
     pub(super) fn handle_identity(&mut self, step: &mut Step, mut contact: ContactInfo) {
         let previous = std::mem::replace(&mut self.me, contact.clone());
         if previous.pubkey != contact.pubkey {
@@ -52,8 +52,9 @@ impl Gossip {
         step.out.push(Effect::ContactChanged(self.me.pubkey));
     }
 
-    /// Publishes a vote (cluster_info.rs:push_vote, refresh_vote). A refresh keeps its index, and a new vote takes a
-    /// free or the oldest one. It is dropped if gossip has a newer vote, which means a twin or a rolled-back tower.
+    /// Publishes a vote under a free or the oldest CRDS vote index, or its earlier index if it is a refresh (agave's
+    /// `push_vote`, `refresh_vote`). A new vote is dropped if gossip has a later one of our identity, because then
+    /// another machine votes with our key or our tower was rolled back.
     pub(super) fn handle_vote(&mut self, step: &mut Step, slot: Slot, transaction: VersionedTransaction) {
         let Some(vote) = Vote::new(self.me.pubkey, transaction, step.wall) else {
             return step.count(Reason::NotAVote);
@@ -118,7 +119,7 @@ impl Gossip {
         }
     }
 
-    /// Publishes one duplicate proof per slot, at free or the oldest indexes (crds_gossip.rs:push_duplicate_shred).
+    /// Publishes a duplicate-block proof, unless we already have for `slot` (crds_gossip.rs:push_duplicate_shred).
     fn publish_duplicate(&mut self, step: &mut Step, slot: Slot, proof: &DuplicateProof) {
         let mut known = Vec::new();
         for (label, entry) in self.table.of_origin(&self.me.pubkey) {
@@ -149,8 +150,8 @@ impl Gossip {
         }
     }
 
-    /// Returns the current time, raised if necessary above the wallclock of the value under `label`. Our clock, or that
-    /// of the identity's previous machine, may have been ahead.
+    /// Returns the wallclock for our next CRDS value under `label`: now, but always later than the value it replaces.
+    /// That value can be from the future if our clock, or that of a machine that had our identity before, was ahead.
     pub(super) fn next_wallclock(&self, wall: UnixMillis, label: &Label) -> UnixMillis {
         let known = self.table.get(label).map(|entry| entry.value.wallclock());
         known.map_or(wall, |known| wall.max(UnixMillis(known.0.saturating_add(1))))

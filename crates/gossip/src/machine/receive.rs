@@ -115,7 +115,7 @@ impl Gossip {
         }
     }
 
-    /// Returns whether a pushed value is recent, and samples the sender's clock. It precedes the ping check.
+    /// Returns whether a pushed value's wallclock is close to ours, and records how far the sender's clock is off.
     fn is_in_time(&mut self, step: &mut Step, sender: &Pubkey, value: &CrdsValue) -> bool {
         if value.contact_info().is_some_and(|info| info.pubkey == *sender) {
             self.clocks.record(step.now, step.wall, *sender, value.wallclock());
@@ -127,7 +127,7 @@ impl Gossip {
         in_time
     }
 
-    /// Returns the values that may enter the table: those of known origins, or verified contacts of our cluster.
+    /// Returns the values that may enter CRDS: those of known nodes, and ping-verified contact infos of our cluster.
     fn admitted(&mut self, step: &mut Step, values: Vec<Arc<CrdsValue>>) -> Vec<Arc<CrdsValue>> {
         values.into_iter().filter(|value| self.is_admitted(step, value)).collect()
     }
@@ -177,7 +177,7 @@ impl Gossip {
         false
     }
 
-    /// Checks a received contact info with our own identity, and reports it if it is a later instance in our cluster.
+    /// Checks a contact info with our own pubkey, and reports if another machine has started with it after we did.
     pub(super) fn check_own_identity(&mut self, step: &mut Step, info: &ContactInfo) {
         if info.shred_version != self.me.shred_version {
             return step.count(Reason::OtherShredVersion);
@@ -197,7 +197,7 @@ impl Gossip {
         step.out.push(Effect::IdentityElsewhere { outset, alive, contact });
     }
 
-    /// Inserts pulled values. Old ones need their origin's contact info (crds_gossip_pull.rs:filter_pull_responses).
+    /// Inserts pulled values, but expired ones only if we have their origin's contact info (`filter_pull_responses`).
     fn handle_pull_response(&mut self, step: &mut Step, values: Vec<Arc<CrdsValue>>) {
         let mut new_votes = NewVotes::default();
         for value in values {
@@ -363,7 +363,7 @@ impl Gossip {
         self.at.push = Some(self.at.push.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Schedules a refill of the active set if it has room for `node`. A full set changes only when it rotates.
+    /// Schedules a refill of the push active set, if the set has room and does not contain `node` yet.
     fn offer_to_push_set(&mut self, now: MonoTime, node: &Pubkey) {
         if self.active_set.has_room() && !self.active_set.contains(node) {
             self.at.fill_push_set.get_or_insert(now + FILL_PUSH_SET_AFTER);
@@ -378,7 +378,7 @@ fn has_changed(new: &ContactInfo, old: &ContactInfo) -> bool {
     *new != old
 }
 
-/// The delay before free places in the active set are filled, so that one update takes a group of new nodes.
+/// The delay before new peers are added to the push active set, so that peers that appear together need one update.
 const FILL_PUSH_SET_AFTER: Duration = Duration::from_millis(100);
 const REPORT_TWIN_EVERY: Duration = Duration::from_secs(1);
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Responds to pull requests, within the scan and byte budgets.
+//! Responds to gossip pull requests, within rate limits on scanning the CRDS table and on the bytes sent.
 
 use {
     super::{Gossip, Step, receive::Direction},
@@ -56,7 +56,8 @@ impl Gossip {
         }
     }
 
-    /// Inserts a verified pull requester's contact info (agave does not) only if our copy is stale, to limit pushes.
+    /// Inserts the contact info from a pull request into CRDS, which agave does not do. It is inserted only if our copy
+    /// is missing or stale, because every inserted value is also pushed to our peers.
     fn insert_caller(&mut self, step: &mut Step, from: SocketAddr, caller: &Arc<CrdsValue>) {
         let Some(info) = caller.contact_info().filter(|info| info.shred_version == self.me.shred_version) else {
             return;
@@ -72,7 +73,7 @@ impl Gossip {
         }
     }
 
-    /// Returns the values that a pull filter lacks. Contact infos and new values go first, in case the budget runs out.
+    /// Returns the values that a pull filter lacks, contact infos and new ones first, as the response may be cut.
     fn missing_values(&mut self, filter: &CrdsFilter, caller_wallclock: u64) -> Vec<Arc<CrdsValue>> {
         // Newer values are on their way by push; the jitter keeps peers from answering alike (crds_gossip_pull.rs).
         let newest = caller_wallclock.saturating_add(self.rng.random_range(0..TIMEOUT_MS / 4));

@@ -1,6 +1,6 @@
-//! Keeps trying staked nodes that have fallen silent, and counts their stake.
+//! Keeps sending our contact info to staked nodes that have fallen silent in gossip, and counts their stake.
 //!
-//! Both sides of a partition stop pulling from each other after a minute, and would otherwise stay apart.
+//! Nodes stop pulling from a peer after a minute of silence, so without this a longer partition would never heal.
 
 use {
     super::{Gossip, Step},
@@ -18,7 +18,7 @@ impl Gossip {
         100.0 * (total - reachable) as f64 / total.max(1) as f64
     }
 
-    /// Pushes our contact info to a few silent nodes, drawn by stake. One that gets it takes us as a peer again.
+    /// Pushes our contact info to a few silent nodes, drawn by stake, so that they gossip with us after a partition.
     pub(super) fn call_silent_peers(&mut self, step: &mut Step) {
         let callable = |info: &ContactInfo| {
             let addr = info.gossip().filter(|addr| self.is_sendable(addr) && Some(*addr) != self.me.gossip())?;

@@ -390,7 +390,7 @@ fn an_identity_moves() {
     assert_eq!(net.nodes[0].gossip.contact(&moved).and_then(ContactInfo::gossip), Some(addr_of(3)));
 }
 
-/// A node's former identity counts as a peer when another machine takes it.
+/// Two nodes swap identities repeatedly. Each must accept its own former identity as a peer at the other's address.
 #[test]
 fn identities_can_be_swapped_and_swapped_back() {
     let mut net = Net::new(3);

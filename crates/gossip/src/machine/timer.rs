@@ -157,8 +157,8 @@ impl Gossip {
         }
     }
 
-    /// Pulls from an entrypoint while no peer is known. It pings after our first request and responds after our pong.
-    /// We then request the whole hash space at once, because in a small cluster most partitions are empty.
+    /// Sends pull requests to a random entrypoint while no peer is known. Once we have answered its ping, we ask for
+    /// all ranges of CRDS hashes at once, because in a small cluster most single ranges hold no value.
     fn pull_from_entrypoints(&mut self, step: &mut Step, caller: &Arc<CrdsValue>) {
         let own_addr = self.me.gossip();
         let entrypoints: Vec<_> =
@@ -191,7 +191,7 @@ impl Gossip {
         FilterPlan::new(self.table.len() + self.table.purged_len(), caller.bytes().len())
     }
 
-    /// Takes the next `count` partitions of the hash space, in this pull cycle's random order.
+    /// Returns the next `count` ranges of CRDS hashes to pull. Each cycle covers all ranges, in a random order.
     fn next_parts(&mut self, plan: FilterPlan, count: u64) -> Vec<u64> {
         let (mask_bits, parts) = &mut self.parts;
         if *mask_bits != plan.mask_bits || parts.is_empty() {

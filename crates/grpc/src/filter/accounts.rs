@@ -1,4 +1,4 @@
-//! Matches account writes. All conditions of a filter must hold.
+//! Matches account writes against a gRPC subscriber's account filter, all of whose conditions must hold.
 
 use {
     super::addresses::{Addresses, Budget},

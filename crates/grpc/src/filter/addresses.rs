@@ -15,7 +15,7 @@ pub(crate) struct Addresses {
     count: usize,
 }
 
-/// Counts the filters and the listed addresses of one request.
+/// The numbers of filters and of listed addresses in one subscription request, counted to enforce their limits.
 #[derive(Default)]
 pub(super) struct Budget {
     pub(super) filters: usize,

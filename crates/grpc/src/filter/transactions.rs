@@ -1,4 +1,4 @@
-//! Matches transactions. All conditions of a filter must hold.
+//! Matches transactions against a gRPC subscriber's transaction filter, all of whose conditions must hold.
 
 use {
     super::addresses::{Addresses, Budget},
@@ -17,7 +17,7 @@ pub(crate) struct TransactionFilter {
     included: Addresses,
     excluded: Addresses,
     required: Addresses,
-    /// The rule for which token account owners count among a transaction's addresses when it is matched.
+    /// Whether, and in which cases, the filter's addresses also match the owners of a transaction's token accounts.
     wallets: Option<Wallets>,
 }
 

@@ -1,4 +1,4 @@
-//! Each condition of a filter selects what the protocol says.
+//! Tests that each condition of a subscription filter selects the updates that Yellowstone's protocol specifies.
 
 use {
     super::*,
@@ -24,7 +24,7 @@ fn cuckoo(n: u8) -> Option<CuckooFilter> {
     Some(set.to_proto())
 }
 
-/// Transaction `n` names the accounts `n` and 9, and changes the token balance of wallet `20 + n` but not of wallet 30.
+/// Returns a transaction with test keys `n` and 9. It changes the token balance of wallet `20 + n`, not of wallet 30.
 fn transaction(n: u8) -> TransactionRecord {
     let message = solana_message::Message { account_keys: vec![key(n), key(9)], ..Default::default() };
     let (signature, message) = (Signature::from([n; 64]), solana_message::VersionedMessage::Legacy(message));

@@ -1,4 +1,4 @@
-//! Bad requests and bad readers get their statuses, and cost the other subscribers nothing.
+//! Tests that invalid requests and slow subscribers get the right gRPC error, and do not affect other subscribers.
 
 use {
     super::*, crate::server::SUBSCRIBERS_MAX, std::time::Instant, tonic::codec::CompressionEncoding,

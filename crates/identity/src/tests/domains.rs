@@ -1,4 +1,4 @@
-//! No signature of the identity is valid for another kind of message.
+//! Tests that a signature which the identity makes for one kind of message is not valid for any other kind.
 
 use {
     super::*,
@@ -69,7 +69,7 @@ fn signed_bytes(chosen: Pubkey) -> Vec<(&'static str, Vec<u8>)> {
     all
 }
 
-/// Returns every kind of message of the identity that a receiver could take these bytes for.
+/// Returns each kind of signed message (transaction, ping, login, ...) that a receiver could parse `bytes` as.
 fn kinds_of(bytes: &[u8]) -> Vec<&'static str> {
     let (identity, signature) = (key(IDENTITY).pubkey(), key(IDENTITY).sign_message(bytes));
     let (name, signature) = (identity.as_ref(), signature.as_ref());

@@ -31,8 +31,8 @@ impl Bundle {
     }
 }
 
-/// Returns three transactions that work only together: the first funds a new account, which pays the tip in the
-/// second, and returns the rest in the third. The one at `failing` asks for more than there is.
+/// Returns a bundle of three dependent transfers: `payer` funds a new account, that account pays the tip, and it then
+/// sends the rest back. The transfer at index `failing`, if given, fails for lack of funds.
 pub fn bundle(payer: &Keypair, blockhash: Hash, failing: Option<usize>) -> Bundle {
     const FUNDS: u64 = 10 * TIP_LAMPORTS;
     const FEE: u64 = 5_000;

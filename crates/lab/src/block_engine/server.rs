@@ -1,4 +1,4 @@
-//! A block engine on loopback. Like a real one, it keeps only the streams of the newest login.
+//! A mock Jito block engine on loopback. Like a real one, it ends a validator's older streams at a new login.
 
 use {
     super::tip_programs::BUILDER,

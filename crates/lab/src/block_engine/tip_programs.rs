@@ -1,5 +1,5 @@
-//! Stand-ins for Jito's two tip programs. They take the crank's three instructions, and move lamports as the real ones
-//! do. They check little, and know nothing of the distribution to stakers.
+//! Mocks of Jito's tip payment and tip distribution programs. They accept the three instructions of a leader's tip
+//! crank and move lamports as the real ones do, but validate little and pay nothing to stakers.
 
 use {
     super::assembler::{Assembler, Op, Register},
@@ -61,7 +61,7 @@ fn write_files(folder: &Path) -> io::Result<Vec<String>> {
     Ok([flags, vec!["--primordial-accounts-file".to_owned(), file.display().to_string()]].concat())
 }
 
-/// Assembles the mock tip payment program. It pays the tip receiver and block builder, and then replaces one.
+/// Assembles the mock tip payment program, which pays out the tips and then sets a new tip receiver or block builder.
 fn payment_program() -> Vec<u8> {
     let mut code = Assembler::default();
     index_accounts(&mut code, 13);
@@ -102,7 +102,7 @@ fn payment_program() -> Vec<u8> {
     code.link()
 }
 
-/// Assembles the mock tip distribution program. It creates an epoch's PDA, whose seeds the system program call checks.
+/// Assembles the mock tip distribution program, which only creates the current epoch's tip distribution account.
 fn distribution_program() -> Vec<u8> {
     const SEED: &[u8; 24] = b"TIP_DISTRIBUTION_ACCOUNT";
     let (clock, seed, data, metas, instruction, infos, seeds, signers) =
@@ -191,7 +191,7 @@ fn account(code: &mut Assembler, to: Register, index: i16) {
     code.load(to, FRAME, ACCOUNTS + 8 * index);
 }
 
-/// Emits code that credits account `index`, and fails unless the program's state has its address at `named_at`.
+/// Emits code that pays `lamports` to account `index`, failing unless the config account names it at offset `named_at`.
 fn pay(code: &mut Assembler, index: i16, named_at: i16, lamports: Register) {
     account(code, 1, index);
     for offset in [0, 8, 16, 24] {

@@ -56,8 +56,8 @@ pub fn broken_links(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failu
     Ok(Measurement::new(promotions == 0 && closed > 0, summary, json!({ "promotions": promotions, "closed": closed })))
 }
 
-/// Disturbs etcd under a healthy owner and counts the standby's promotions. The first half of the rounds runs at a
-/// round trip of 0 ms and the second half at 80 ms.
+/// Injects etcd faults while the voting machine is healthy, and counts the standby's needless takeovers. The round trip
+/// between etcd's members is 0 ms in the first half of the rounds and 80 ms in the second.
 pub fn disturbances(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failure> {
     let (mut promotions, mut done) = (0, Vec::new());
     for (round, disturbance) in (0..rounds).zip(DISTURBANCES.into_iter().cycle()) {
@@ -99,8 +99,8 @@ fn disturb(bed: &mut Testbed, disturbance: Disturbance, length: Duration) -> Res
     cities.etcd.revive()
 }
 
-/// Returns whether the standby has taken over after a disturbance, once the identity has voted for some slots. A failed
-/// attempt counts too, if it has lowered the standby's `budget` of automatic failovers.
+/// Waits until voting resumes after an etcd fault, and returns whether the standby took over or tried to. An attempt
+/// shows as fewer automatic failovers left than `budget`, the number before the fault.
 fn has_promoted(bed: &mut Testbed, budget: Option<usize>) -> Result<bool, Failure> {
     let (owner, standby) = (bed.owner, bed.standby());
     let wanted = Some(bed.observer.finalized_slot()? + SLOTS_AFTER_DISTURBANCE);

@@ -27,8 +27,8 @@ struct Handover {
     chain: ChainCounts,
 }
 
-/// Hands the identity back and forth, 1 to 8 slots before a leader window. etcd's leader stays where it is, so it is
-/// beside the new owner and beside the old one in turn.
+/// Hands the identity back and forth, 1 to 8 slots before its leader windows, and counts lost votes and blocks. etcd's
+/// leader stays in one city, so the handovers go alternately towards it and away from it.
 pub fn planned(bed: &mut Testbed, round_trip_ms: u64, rounds: u32) -> Result<Measurement, Failure> {
     bed.set_distance(round_trip_ms, city_of(bed.standby()))?;
     let handovers = back_and_forth(bed, rounds)?;
@@ -37,8 +37,8 @@ pub fn planned(bed: &mut Testbed, round_trip_ms: u64, rounds: u32) -> Result<Mea
     Ok(measurement(meets_aim, &handovers))
 }
 
-/// Hands over between the old version on the primary and this one on the secondary. Then upgrades the primary while it
-/// is the voting node, so that this version also starts on a ledger and a vote history that the old one wrote last.
+/// Hands the identity back and forth between an older Tandem release on the primary and this build on the secondary.
+/// Then upgrades the voting primary, to test that this build starts from the older release's ledger and vote history.
 pub fn between_versions(bed: &mut Testbed, rounds: u32) -> Result<Measurement, Failure> {
     let handovers = back_and_forth(bed, rounds.next_multiple_of(2))?;
     println!("  upgrading the primary while it is the owner");
@@ -142,6 +142,6 @@ fn measurement(meets_aim: bool, handovers: &[Handover]) -> Measurement {
 const DISTANCE_MAX: Slot = 8;
 /// The number of slots before a handover command in which lost votes and blocks are attributed to it.
 const SLOTS_BEFORE: Slot = 4;
-/// Losses count against a handover until this many slots after both its command and the leader window have ended.
+/// For how many slots after a handover and the next leader window lost votes and blocks are still blamed on it.
 const SLOTS_AFTER: Slot = 8;
 const LOOK_AHEAD_SLOTS: Slot = 64;

@@ -11,11 +11,11 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The network host number of the third machine, which runs only an etcd member.
+/// The index in the simulated network of the machine that runs only the third etcd member, and no validator.
 pub const THIRD_HOST: usize = 4;
 pub const THIRD_MEMBER: usize = 2;
 
-/// Adds latency only between the failover pair and the third etcd machine, and lets `pair init` measure it.
+/// Sets the round trip among the primary, the secondary and the third etcd host, and configures them by `pair init`.
 pub fn configure(cluster: &mut Cluster, round_trip_ms: u64, leader_follows_owner: bool) -> Result<(), Failure> {
     let hosts = [PRIMARY, SECONDARY, THIRD_HOST];
     let line = Line { delay: Duration::from_millis(round_trip_ms) / 2, ..Line::default() };
@@ -35,8 +35,8 @@ pub fn configure(cluster: &mut Cluster, round_trip_ms: u64, leader_follows_owner
     Ok(())
 }
 
-/// Runs `pair init --failover auto` on the primary, and gives both validators its section `[takeover]`. Returns the
-/// flags for etcd's elections.
+/// Runs `pair init --failover auto`, and passes the `[takeover]` settings that it generates to both validators. Returns
+/// the etcd election settings that it generates, as flags for etcd.
 pub fn pair_init(cluster: &mut Cluster, machines: &str) -> Result<Vec<String>, Failure> {
     let (vote_account, entrypoint) = (cluster.vote_account, cluster.nodes[VOTER_A].gossip());
     let keys = format!("--identity @validator-keypair.json --vote-account {vote_account} --entrypoint {entrypoint}");

@@ -1,6 +1,6 @@
-//! The experiments that measure how long the identity does not vote after a handover or a failure.
+//! The experiments that measure how long a failover pair stops voting after a handover or a failure.
 //!
-//! The pause is the longest time between two new votes from either machine, minus that of an undisturbed voter.
+//! That pause is the pair's longest gap between two votes, minus the longest gap of an undisturbed validator.
 
 use {
     super::{
@@ -57,7 +57,7 @@ struct Round {
     chain: ChainCounts,
 }
 
-/// Measures each incident's gap in votes. The target `aim_ms` excludes crashes during our own leader window.
+/// Measures how long voting pauses at each incident. The target `aim_ms` does not apply to crashes while leading.
 pub fn measure(bed: &mut Testbed, incidents: &[Incident], rounds: u32, aim_ms: f64) -> Result<Measurement, Failure> {
     let mut done = Vec::new();
     for (number, &incident) in (1..=rounds).zip(incidents.iter().cycle()) {
@@ -190,7 +190,7 @@ fn sent_votes(bed: &Testbed, node: usize) -> Result<Vec<Vote>, Failure> {
     Ok(votes.map(|record| Vote { at: record.unix_nanos, node, bytes: record.bytes }).collect())
 }
 
-/// Returns the longest time in milliseconds between two new votes that overlaps `times`.
+/// Returns the longest gap between consecutive votes, in ms, among gaps that overlap `times`. Resends are ignored.
 fn longest_gap<'a>(votes: impl Iterator<Item = &'a Vote>, times: &Range<u64>) -> f64 {
     let (mut votes, mut seen): (Vec<&Vote>, HashSet<&[u8]>) = (votes.collect(), HashSet::new());
     votes.sort_by_key(|vote| vote.at);
@@ -201,7 +201,7 @@ fn longest_gap<'a>(votes: impl Iterator<Item = &'a Vote>, times: &Range<u64>) ->
 }
 
 const SETTLE: Duration = Duration::from_secs(1);
-/// The offset of Alpenglow's vote port from the gossip port, in an empty network namespace.
+/// How far a node's Alpenglow vote port is above its gossip port, provided that no port in between was taken.
 const VOTE_PORT: u16 = 9;
 
 #[cfg(test)]

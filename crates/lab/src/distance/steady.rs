@@ -1,4 +1,4 @@
-//! The experiments without a handover: etcd latency, packet loss, and the node's own share of a vote's latency.
+//! The experiments without a handover: the effects of etcd latency and packet loss, and the node's time to vote.
 
 use {
     super::{
@@ -41,7 +41,7 @@ pub fn with_loss(bed: &mut Testbed, windows: usize) -> Result<Measurement, Failu
     count_windows(bed, member, windows, AIM_PERCENT_WITH_LOSS)
 }
 
-/// Reports the time from a frozen bank to the sent vote, without the vote store's, over `10 * windows` votes.
+/// Measures the time from freezing a bank to sending its vote, minus the vote store write, over `10 * windows` votes.
 pub fn vote_path(bed: &mut Testbed, windows: usize) -> Result<Measurement, Failure> {
     let timed = bed.cluster.status(bed.owner)?.vote_path.votes;
     let missing = (windows * 10).saturating_sub(timed) as u64;

@@ -30,18 +30,18 @@ pub enum Setup {
     Manual,
     /// The pair has the settings of `pair init --failover auto --round-trip 80`.
     Automatic,
-    /// The pair has 19 % of the stake, a supervisor, and the files of `pair init --failover auto`. Its three machines
-    /// are network namespaces.
+    /// The failover pair has 19 % of the stake, is configured by `pair init --failover auto`, and is restarted when it
+    /// exits. The primary, the secondary and the third etcd host each run in their own network namespace.
     Machines { round_trip_ms: u64, leader_follows_owner: bool },
     /// The simulated cities are network namespaces, and the links between them lose 5 % of their packets.
     Namespaces,
-    /// An agave validator has 81 % of the stake, and the node that observes the chain has none.
+    /// An agave validator has 81 % of the stake, and the benchmark reads the chain from an unstaked node.
     Agave,
-    /// The primary runs an earlier version.
+    /// The failover pair's primary runs an older Tandem release than its secondary.
     Mixed,
 }
 
-/// A running cluster. The fields are dropped in order, so the validators stop before their store.
+/// A running benchmark cluster. The fields are dropped in order, so the validators stop before etcd does.
 pub struct Testbed {
     pub cluster: Cluster,
     store: Store,
@@ -195,7 +195,7 @@ impl Testbed {
         }
     }
 
-    /// Runs `set-identity` on `node`, which becomes the owner.
+    /// Runs `set-identity` on `node`, which makes it the failover pair's voting node.
     pub fn take_over(&mut self, node: usize) -> Result<(), Failure> {
         self.cluster.take_over(node)?;
         self.owner = node;
@@ -276,7 +276,7 @@ pub fn city_of(node: usize) -> usize {
     usize::from(node == SECONDARY)
 }
 
-/// The stakes of two other validators and the failover pair. The pair has under a third, so they finalize without it.
+/// The stakes of two validators and, last, the failover pair. It has under a third, so blocks finalize without it.
 pub const STAKES: [Stake; 3] = [Stake::sol(3_400), Stake::sol(3_300), Stake::sol(3_290)];
 /// The longest that a running node may take for one step of an experiment.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(60);

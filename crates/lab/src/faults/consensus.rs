@@ -1,5 +1,5 @@
-//! The fault scenarios that test a whole Alpenglow cluster instead of a failover pair: a misbehaving peer beside agave,
-//! and a cluster of small Tandem validators that has to start by itself.
+//! The fault scenarios that test a whole Alpenglow cluster instead of a failover pair. In some, agave and Tandem nodes
+//! face a Byzantine validator. In the others, four Tandem nodes with equal stakes start or restart a cluster.
 
 mod agreement;
 mod leader;
@@ -26,7 +26,7 @@ pub(super) struct Scenario {
     run: Run,
 }
 
-/// The way to run one round of a consensus scenario. A function gets the round's index, to vary the fault.
+/// How a consensus scenario runs one round. The function in `BesideAgave` gets the round's index, to vary the fault.
 #[derive(Clone, Copy)]
 enum Run {
     BesideAgave(fn(&mut MixedCluster, usize) -> Result<Outcome, Failure>),

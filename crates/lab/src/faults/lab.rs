@@ -36,7 +36,7 @@ pub struct Lab {
     pub dir: PathBuf,
     /// The network namespaces, or `None` if this process may not create them.
     pub network: Option<Network>,
-    /// The further identities that the failover pair's vote account was moved to.
+    /// The new identities that scenarios have given the failover pair's vote account, as `vote-update-validator` does.
     pub rotated: Vec<Pubkey>,
     pub setup: Setup,
     pub is_alpenglow: bool,
@@ -48,10 +48,10 @@ pub struct Lab {
     mounts: Vec<Mount>,
 }
 
-/// The audit of the votes and shreds that the failover pair sent, from its release logs and the packet capture.
+/// The result of searching the failover pair's logged and captured votes and shreds for conflicting ones.
 pub struct Audit {
     pub verdict: Verdict,
-    /// The audit of the validator `voter-b`, if a second process ran with its keys.
+    /// The audit for conflicting votes and blocks of the validator `voter-b`, if a second process ran with its keys.
     pub voter: Option<Verdict>,
     /// The numbers of votes and shreds in the packet capture, if there is one.
     pub wire: Option<(u64, u64)>,
@@ -195,7 +195,7 @@ impl Lab {
         limit + handover_delay(self.round_trip)
     }
 
-    /// Ends a node's quarantine with `failover recover --accept-store`. Returns whether it was quarantined.
+    /// Runs `failover recover --accept-store` if the node distrusts its vote store's data. Returns whether it did.
     fn accept_store(&mut self, index: usize) -> Result<bool, Failure> {
         if !self.cluster.status(index).is_ok_and(|status| status.quarantine.is_some()) {
             return Ok(false);
@@ -289,7 +289,7 @@ impl Lab {
         Ok(Audit { verdict: judge.verdict(), voter, wire })
     }
 
-    /// Returns an auditor with the logs of sent votes and shreds of every process that has the keys of node `of`.
+    /// Loads into a new `Auditor` the votes and shreds sent by node `of` and by all other nodes that have its keys.
     fn judge_of(&self, of: usize, identities: &[Pubkey]) -> Result<Auditor, Failure> {
         let mut judge = Auditor::of_identities(identities.iter().map(Pubkey::to_bytes).collect());
         for node in self.cluster.with_keys_of(of).into_iter().map(|index| &self.cluster.nodes[index]) {

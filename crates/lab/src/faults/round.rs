@@ -14,7 +14,7 @@ use {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Round {
-    /// The time from the fault until a machine actively owned the identity, or until the scenario's own end condition.
+    /// The recovery time in ms: from the fault until a machine was ACTIVE, unless the scenario defines it otherwise.
     pub ms: f64,
     /// The time from the fault until the voting node's next vote.
     pub first_vote_ms: Option<f64>,

@@ -14,14 +14,14 @@ pub enum Setup {
     Weighty,
     /// A further validator has a thirtieth of the stake. It has no node, and the scenario uses its keys.
     SmallVoter,
-    /// Epochs take half a minute, and the authorized voter can be changed on its own.
+    /// A cluster for changing the authorized voter. That takes two epochs, so an epoch lasts only half a minute.
     ShortEpochs,
     /// A cluster for changing the vote account's identity. Under Alpenglow that takes an epoch, so epochs are short.
     Rotating,
 }
 
 impl Setup {
-    /// Describes this setup's cluster. Slots take 400 ms, as it shares the machine with etcd and a packet capture.
+    /// Returns this setup's cluster spec. Slots are slowed to 400 ms, because etcd and tcpdump need CPU time too.
     pub fn spec(self, program: PathBuf, is_alpenglow: bool) -> ClusterSpec {
         let stakes = if self == Self::Weighty { [50, 5, 45] } else { [40, 40, 20] };
         let spec = ClusterSpec::new(program).slow_slots().two_voters_and_a_pair(stakes.map(Stake::percent));

@@ -1,5 +1,5 @@
-//! The two-cities profile: the primary and etcd member 0 are in one city, the secondary and member 1 in another, and
-//! member 2 is in a third. Only the lines to and between the members are slow.
+//! Sets up `--two-cities` for the fault tests: the primary and etcd member 0 are in one simulated city, the secondary
+//! and member 1 in another, and member 2 in a third. Only etcd traffic between cities is delayed.
 
 use {
     super::lab::FIRST_MEMBER,
@@ -15,9 +15,9 @@ use {
 /// A running etcd, and how each machine of the failover pair reaches it.
 pub struct Store {
     pub etcd: Etcd,
-    /// The relays that simulate the distance where there are no namespaces.
+    /// The TCP relays that delay etcd's traffic if network namespaces are not available.
     pub relays: Option<Relays>,
-    /// The vote store flags by node index, for the nodes that reach etcd through endpoints of their own.
+    /// The etcd flags for each node of the failover pair, by node index. They list the nearest etcd member first.
     pub node_flags: Vec<(usize, Vec<String>)>,
 }
 

@@ -1,4 +1,4 @@
-//! Finds the agave that tests run beside. `$TANDEM_PEER` names any build of it, in the layout of agave's releases.
+//! Finds the agave binaries for tests with agave nodes. `$TANDEM_PEER` names a folder laid out like an agave release.
 
 use {
     super::{LIMIT, process},
@@ -55,7 +55,7 @@ pub fn write_memo_program(file: &Path) -> Result<(), Failure> {
     fs::write(file, &memo.accounts[0].1.data).map_err(Failure::failed)
 }
 
-/// Compiles the library that lets agave start where it may not open a million files. Returns its path in `folder`.
+/// Compiles a preload library that lets agave start under an open-file limit below a million. Returns its path.
 pub fn build_limit_shim(folder: &Path) -> Result<PathBuf, Failure> {
     let (source, library) = (folder.join("limit-shim.c"), folder.join("limit-shim.so"));
     fs::write(&source, LIMIT_SHIM).map_err(Failure::failed)?;
@@ -66,8 +66,8 @@ pub fn build_limit_shim(folder: &Path) -> Result<PathBuf, Failure> {
 
 const MEMO: Pubkey = Pubkey::from_str_const("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr");
 
-/// The C source of a library that caps agave's request for more open files at the hard limit. Other limits must still
-/// fail: an agave that wrongly believes that it may lock memory loses its snapshot service.
+/// The C source of a `setrlimit` wrapper that caps agave's request for open files at the hard limit. It does not fake
+/// other limits, because agave's snapshot service fails if agave wrongly believes that it may lock memory.
 const LIMIT_SHIM: &str = r"
 #define _GNU_SOURCE
 #include <sys/resource.h>

@@ -1,4 +1,4 @@
-//! Judges a cluster at its end: no validator has contradicted itself, and all nodes have the same bank hashes.
+//! The checks at the end of a test: no validator sent conflicting votes or blocks, and all bank hashes agree.
 
 use {
     super::{Client, Cluster, LIMIT, Node, NodeId, Process, Signal, Slots, node::Role},
@@ -18,7 +18,7 @@ impl Cluster {
         self.finish_below(Slot::MAX)
     }
 
-    /// Works like `finish`, for a cluster in which some nodes are meant to compute other banks from `slot` on.
+    /// Stops and audits the cluster, but compares bank hashes only below `slot`, where the test made nodes diverge.
     pub fn finish_below(mut self, slot: Slot) -> Result<(), Failure> {
         self.check_that_pairs_vote()?;
         self.stop_all()?;
@@ -44,7 +44,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks at the end of a test that a pair with automatic failover is voting, unless none of its machines runs.
+    /// Checks at the end of a test that a validator with `--failover auto` still lands votes, if any of its nodes runs.
     fn check_that_pairs_vote(&mut self) -> Result<(), Failure> {
         let is_automatic = |node: &usize| self.status(*node).is_ok_and(|status| status.failover.auto);
         let machine = (0..self.nodes.len()).find(is_automatic);
@@ -83,7 +83,7 @@ impl Cluster {
         Ok(verdict)
     }
 
-    /// Returns the folder in which a test keeps copies of agave's vote history for the audit of this validator.
+    /// Returns the folder where a test saves agave's vote history files, which `audit` checks for conflicting votes.
     pub fn evidence_folder(&self, validator: &str) -> PathBuf {
         self.dir.join(format!("{validator}-vote-histories"))
     }

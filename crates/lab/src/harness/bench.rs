@@ -1,5 +1,5 @@
-//! A folder in which a test types the validator's commands and judges their output. Every method panics with that
-//! output if a command does not behave as the test says. A failed test keeps the folder.
+//! Runs the validator's commands in a temporary folder for a test, and checks their output. Every method panics and
+//! shows that output if a command does not behave as expected. A failed test leaves the folder on disk.
 
 use {
     super::{
@@ -20,7 +20,7 @@ use {
 };
 
 pub struct Bench {
-    /// The vote store flags that replace the word `+` in a command line.
+    /// The flags that select the vote store, such as etcd's endpoints. A test's command line inserts them with `+`.
     pub store: Vec<String>,
     program: PathBuf,
     folder: TempDir,
@@ -48,13 +48,13 @@ impl Bench {
         self.folder().join(name)
     }
 
-    /// Returns the test's reserved port with this number, which must be below 99.
+    /// Returns the port at offset `number` in the test's reserved range. The offset must be below 99.
     pub fn port(&self, number: u16) -> u16 {
         assert!(number < 99, "the last port of the hundred is held");
         self.ports.first() + number
     }
 
-    /// Builds a validator command from `line`, in which `@` stands for the test's folder and `+` for the store flags.
+    /// Builds a validator command from `line`, in which `@` expands to the test's folder and `+` to `self.store`.
     pub fn command(&self, line: &str) -> Command {
         let prefix = format!("{}/", self.folder().display());
         let mut command = Command::new(&self.program);
@@ -87,14 +87,14 @@ impl Bench {
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{line} printed {text}: {error}"))
     }
 
-    /// Runs a command that must fail as [`expect_error`] describes, and returns its standard output.
+    /// Runs a command that must exit with `status` and an error containing all `parts`. Returns its standard output.
     #[track_caller]
     pub fn fails(&self, line: &str, status: i32, parts: &[&str]) -> String {
         expect_error(line, &self.run(line), status, parts)
     }
 
-    /// Writes a genesis in which one validator has all the stake, with the keys `@i.json`, `@v.json` and `@s.json`, and
-    /// the faucet `@f.json`. The cluster uses Alpenglow and slots of 200 ms, unless `more` says otherwise.
+    /// Writes a one-validator genesis with the identity, vote, stake and faucet keys `i.json`, `v.json`, `s.json` and
+    /// `f.json`. The cluster uses Alpenglow and slots of 200 ms, unless the flags in `more` say otherwise.
     #[track_caller]
     pub fn make_genesis(&self, ledger: &str, more: &str) {
         let ticks = if more.contains("--target-tick-duration") { "" } else { "--target-tick-duration 3125" };
@@ -126,7 +126,7 @@ impl Bench {
         Process::spawn("the validator", command, &self.path(log)).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
-    /// Returns the status of the validator at `@ledger`, or `None` if it does not answer.
+    /// Returns the status of the validator that runs in the test's `ledger` folder, or `None` if it does not answer.
     pub fn status(&self) -> Option<NodeStatus> {
         status(&self.path("ledger")).ok()
     }

@@ -22,13 +22,13 @@ use {
 
 /// A running etcd whose members are a configurable round trip apart.
 pub struct Cities {
-    /// The etcd cluster, whose `endpoints` and `ctl` reach every member without delay.
+    /// The etcd cluster. Its `endpoints` and `ctl` bypass the relays, so they have no simulated latency.
     pub etcd: Etcd,
     /// The TCP relays between the cities. They are dropped after `etcd`, whose members need them to shut down.
     relays: Relays,
 }
 
-/// The TCP relays that delay traffic between simulated cities, for a caller that owns the `Etcd` itself.
+/// The TCP relays that delay etcd's traffic between simulated cities. They must live as long as etcd runs.
 pub struct Relays {
     conditions: Arc<Conditions>,
     clients: Vec<Relay>,
@@ -76,7 +76,7 @@ impl Cities {
         self.etcd.leader()
     }
 
-    /// Silently cuts etcd `member` off from other cities both ways. Its city's validator still reaches all members.
+    /// Blocks an etcd member's traffic with other cities. The validator in its city can still reach every member.
     pub fn cut_off(&self, member: usize) {
         self.relays.conditions.cut_off(member);
     }
@@ -107,13 +107,13 @@ impl Relays {
     }
 }
 
-/// Returns how much longer a planned handover may take when the members of etcd are `round_trip` apart. It needs
-/// about ten writes. A write costs up to two round trips: one to etcd's leader, and one from there to a majority.
+/// Returns how much longer a planned handover may take when etcd's members are `round_trip` apart. A handover needs
+/// about ten etcd writes, each of up to two round trips: one to etcd's leader, and one from there to a majority.
 pub fn handover_delay(round_trip: Duration) -> Duration {
     10 * 2 * round_trip
 }
 
-/// Returns the member whose process has a TCP socket with the local address `client`.
+/// Returns the index of the etcd member that opened the TCP connection from `client`, by searching /proc.
 fn dialing_member(pids: &ProcessIds, client: SocketAddr) -> Option<usize> {
     let port = format!(":{:04X}", client.port());
     // The kernel may skip a row when the table changes while it is read, so a miss is tried again.

@@ -34,11 +34,11 @@ pub struct Cluster {
     pub etcd: Option<Etcd>,
     _relays: Option<Relays>,
     pub(super) network: Option<Network>,
-    /// The cluster's folder. A node has the ledger `NAME`, the log `NAME.log` and the release log `NAME.released`.
+    /// The folder with each node's ledger (`NAME`), log (`NAME.log`) and sent votes and shreds (`NAME.released`).
     pub dir: PathBuf,
     pub keys: PathBuf,
     pub program: PathBuf,
-    /// The identity of the validator that has a standby, or else of the first node. `vote_account` belongs to it.
+    /// The staked identity that the failover pair shares, or the first node's identity if the cluster has no pair.
     pub pair_identity: Pubkey,
     pub vote_account: Pubkey,
     pub spec: ClusterSpec,
@@ -54,7 +54,7 @@ pub trait NodeId: Copy {
     fn index_in(self, nodes: &[Node]) -> usize;
 }
 
-/// The positions of the nodes of [`ClusterSpec::two_voters_and_a_pair`].
+/// The index of the first node in a [`ClusterSpec::two_voters_and_a_pair`] cluster. The other three follow.
 pub const VOTER_A: usize = 0;
 pub const VOTER_B: usize = 1;
 pub const PRIMARY: usize = 2;
@@ -167,7 +167,7 @@ impl Cluster {
         }
     }
 
-    /// Starts etcd. Its last member has its own host, and the others share those of the primary and the secondary.
+    /// Starts etcd, with its last member on a host of its own and any others on the primary's and secondary's hosts.
     fn start_store(&mut self) -> Result<(), Failure> {
         let members = match self.spec.store {
             Store::None => return Ok(()),
@@ -194,12 +194,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the positions of the primary and the secondary.
+    /// Returns the node indexes of the failover pair's primary and secondary.
     pub(super) fn machines(&self) -> impl Iterator<Item = usize> {
         (0..self.spec.nodes.len()).filter(|index| self.spec.nodes[*index].validator == PAIR)
     }
 
-    /// Returns a node's position, which is also the number of its host in the network.
+    /// Returns a node's index in `nodes`, which is also the index of its host in the simulated network.
     pub fn index(&self, node: impl NodeId) -> usize {
         node.index_in(&self.nodes)
     }
@@ -209,7 +209,7 @@ impl Cluster {
         &self.nodes[self.index(node)]
     }
 
-    /// Returns a node, for changing its next start.
+    /// Returns a node mutably, so that a test can change the flags or the program of its next start.
     pub fn node_mut(&mut self, node: impl NodeId) -> &mut Node {
         let index = self.index(node);
         &mut self.nodes[index]
@@ -349,6 +349,6 @@ fn in_path(path: &Path) -> impl Fn(io::Error) -> Failure {
 }
 
 pub(crate) const NEW_CLUSTER_FILE: &str = "cluster-begins-here";
-/// These filters make each client log its bank hashes, and agave also the votes that it refuses.
+/// The log filter that makes a Tandem node log its bank hashes. `AGAVE_LOG` does so for agave, and adds refused votes.
 const TANDEM_BANKS: &str = "tandem_bank::freeze=debug";
 const AGAVE_LOG: &str = "warn,solana_runtime::bank=info,agave_bls_sigverify=info";

@@ -81,7 +81,7 @@ impl Cluster {
         }
     }
 
-    /// Returns an operator's command for a node, without the subcommand.
+    /// Returns the command `PROGRAM --ledger LEDGER` for a node, to which the caller adds a subcommand.
     pub fn command(&self, node: impl NodeId) -> Command {
         let mut command = Command::new(&self.node(node).program);
         command.arg("--ledger").arg(&self.node(node).ledger);
@@ -153,7 +153,7 @@ impl Cluster {
         self.node(node).rpc()
     }
 
-    /// Returns the first running node, whose view of the chain is used for slot timeouts and for checking votes.
+    /// Returns the first running node, which the harness asks for the current slot and for landed votes.
     pub fn reference(&self) -> &Node {
         self.nodes.iter().find(|node| node.is_started()).unwrap_or(&self.nodes[0])
     }
@@ -187,8 +187,8 @@ impl Cluster {
         self.wait_for(node, what, LIMIT, wanted)
     }
 
-    /// Calls `probe` until it returns a value. An error of the probe only means "not yet". Fails at once if a node
-    /// exits for any reason but a request or the loss of its identity.
+    /// Calls `probe` until it returns a value, retrying after errors too. Fails on a timeout, or at once if a node
+    /// exits without having been asked to and without having lost its identity to another node.
     pub fn until<T>(
         &mut self,
         what: &str,
@@ -235,7 +235,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the chain has counted a vote of a node's validator that was cast after this call.
+    /// Waits until the node's vote account shows a vote that was cast after this call.
     pub fn wait_for_counted_vote(&mut self, node: impl NodeId, limit: Slots) -> Result<(), Failure> {
         // An earlier owner may have voted to skip the rest of the current leader window, and the next one.
         let after = self.reference().tip()? + 2 * NUM_CONSECUTIVE_LEADER_SLOTS;
@@ -268,7 +268,7 @@ impl Cluster {
         self.node(node).signal(signal);
     }
 
-    /// Kills a node as `kill -9` does, and returns when it is gone. A supervisor starts it again.
+    /// Kills a node with SIGKILL, and returns when it is gone. If the node has a supervisor, that restarts it.
     pub fn kill(&mut self, node: impl NodeId) {
         self.signal(node, Signal::KILL);
         self.node_mut(node).process.take().iter_mut().for_each(Process::kill);

@@ -1,7 +1,7 @@
-//! A seeded crowd of peers that behave as badly as those of a public cluster, for tests of a start.
+//! Simulates the unreliable peers of a public cluster, to test a starting node's snapshot download.
 //!
-//! Each peer takes part in gossip over UDP, and announces the snapshots of a real node. Its RPC port is closed, silent,
-//! or a proxy for that node with a fault. The peers join one by one, and some keep leaving and being replaced.
+//! Each peer gossips over UDP and announces a real node's snapshots. A seed decides whether its RPC port is closed,
+//! silent, or a possibly faulty proxy for that node. The peers join one by one, and some keep being replaced.
 
 mod server;
 
@@ -32,11 +32,11 @@ pub enum Port {
     /// The port never completes a connection, like one behind a firewall that drops packets.
     Silent,
     Slow,
-    /// The server closes each connection in the middle of an archive.
+    /// The peer closes the connection in the middle of every snapshot download.
     BreaksOff,
-    /// The server no longer has the archives that it announces.
+    /// The peer no longer has the snapshot archives that it announces in gossip.
     HasDeleted,
-    /// The peer announces a snapshot that does not exist, and serves endless zeros under any name.
+    /// The peer announces a snapshot that does not exist, and answers every snapshot download with endless zeros.
     Liar,
     Honest,
 }
@@ -46,13 +46,13 @@ pub enum Port {
 pub struct CrowdSpec {
     pub seed: u64,
     pub peers: usize,
-    /// The last peer joins gossip after this time.
+    /// The time over which the simulated peers join gossip, one after another.
     pub fill_time: Duration,
     /// Whether some peers serve snapshots badly. If false, every RPC port that answers is honest.
     pub has_faulty_servers: bool,
 }
 
-/// The running peers. They leave when this is dropped.
+/// The running simulated peers that offer snapshots. They stop when this is dropped.
 pub struct Crowd {
     running: Option<mpsc::Sender<()>>,
     thread: Option<JoinHandle<io::Result<()>>>,
@@ -76,7 +76,7 @@ struct Peer {
 }
 
 impl CrowdSpec {
-    /// Starts the crowd around a Tandem or agave node on loopback, which is the entrypoint and has the archives.
+    /// Starts the simulated peers. They use `node` as their gossip entrypoint, and offer its snapshot archives.
     pub fn start(self, node: &Node, shred_version: u16) -> Result<Crowd, Failure> {
         let origin =
             Origin { gossip: node.gossip(), rpc: node.rpc_address, archives: node.ledger.clone(), shred_version };

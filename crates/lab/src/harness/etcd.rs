@@ -22,7 +22,7 @@ pub struct Etcd {
     /// The process of each member, or `None` if it was stopped.
     pub members: Vec<Option<Process>>,
     plan: Plan,
-    /// The temporary folder and the ports, if this value has reserved them itself.
+    /// The temporary folder and reserved ports of an etcd from `Etcd::alone`, which are freed when it is dropped.
     _own: Option<(TempDir, Ports)>,
 }
 
@@ -46,7 +46,7 @@ pub struct Plan {
     pub pids: ProcessIds,
 }
 
-/// The id of the newest process of each member. Clones share the list.
+/// The pid of each etcd member's latest process, by member index. All clones of this value share one map.
 #[derive(Clone, Default)]
 pub struct ProcessIds(Arc<Mutex<BTreeMap<usize, u32>>>);
 
@@ -274,7 +274,7 @@ impl Drop for Etcd {
     }
 }
 
-/// The number of etcd members in the playground and the fault tests.
+/// The number of etcd members in `validator dev` and in the fault tests.
 pub const MEMBERS: u16 = 3;
 /// Distance of the peer ports from the client ports.
 pub const PEER_PORTS: u16 = 10;

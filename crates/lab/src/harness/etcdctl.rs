@@ -31,8 +31,8 @@ impl Etcd {
         command
     }
 
-    /// Returns the member that is the leader. Members that do not answer are skipped. A leader that was cut off may
-    /// not know of its successor yet, so the highest Raft term decides.
+    /// Returns the index of etcd's leader, ignoring members that do not answer. If several call themselves leader, the
+    /// one with the highest Raft term wins, because a partitioned leader may not know that it was replaced.
     pub fn leader(&self) -> Result<usize, Failure> {
         let term_as_leader = |member: usize| {
             let status = self.member_status(member).ok()?;

@@ -53,9 +53,9 @@ pub struct ChainCounts {
     pub leader_slots: usize,
     /// The leader slots that have no finalized block.
     pub leader_slots_lost: Vec<Slot>,
-    /// The number of slots whose rewarding block, eight slots later, was finalized.
+    /// The number of slots whose votes could be rewarded, because the paying block, 8 slots later, was finalized.
     pub rewardable_slots: usize,
-    /// The rewardable slots for which no reward certificate has the validator's vote.
+    /// The slots in which a vote could earn a reward, but no reward certificate has this validator's vote.
     pub rewards_lost: Vec<Slot>,
 }
 
@@ -68,8 +68,8 @@ impl Cluster {
 }
 
 impl Observer {
-    /// Counts the validator's blocks and rewarded votes in `slots`, once the rewarding blocks are finalized. Call it
-    /// within an epoch of their end, while the observing node still knows their leader schedule and stakes.
+    /// Counts the validator's blocks and rewarded votes in `slots`, after waiting for the blocks that pay the rewards.
+    /// Call it within an epoch of `slots`, because the observing node later forgets their leader schedule and stakes.
     pub fn count(&self, slots: Range<Slot>) -> Result<ChainCounts, Failure> {
         if slots.is_empty() {
             return Ok(ChainCounts { slots, ..ChainCounts::default() });
@@ -133,7 +133,7 @@ impl Observer {
         Ok(())
     }
 
-    /// Returns the epoch of `slot`, and the vote account's position in that epoch's certificates if it may vote.
+    /// Returns the epoch of `slot`, and the vote account's rank among that epoch's Alpenglow voters, if it is one.
     fn epoch_and_rank(&self, slot: Slot) -> Result<(u64, Option<usize>), Failure> {
         let reply: Value = self.call("getRankMap", json!([slot]))?;
         let (Some(epoch), Some(voters)) = (reply["value"]["epoch"].as_u64(), reply["value"]["validators"].as_array())
@@ -175,7 +175,7 @@ fn finalized() -> Value {
     json!({ "commitment": "finalized" })
 }
 
-/// The footer of a block rewards the votes for the slot this many slots earlier.
+/// The distance in slots from an Alpenglow vote's slot to the later block whose footer rewards that vote.
 const REWARD_DELAY_SLOTS: Slot = 8;
 const LEADERS_PER_CALL: usize = 5_000;
 const STALL_MAX: Duration = Duration::from_secs(60);

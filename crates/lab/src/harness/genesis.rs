@@ -1,4 +1,4 @@
-//! Writes a cluster's keys and genesis with the command that an operator would use: ours, or agave's.
+//! Writes a test cluster's keys, and its genesis with either `validator genesis` or agave's `solana-genesis`.
 
 use {
     super::{LIMIT, PAIR, Stake, agave::Agave, process},
@@ -167,7 +167,7 @@ pub(super) fn key_name(owner: &str, kind: &str) -> String {
     }
 }
 
-/// Returns the core and SPL programs that our own genesis has, as a file of primordial accounts.
+/// Returns the core and SPL programs of Tandem's genesis as YAML, for `solana-genesis --primordial-accounts-file`.
 fn programs_yaml() -> String {
     let accounts = standard_programs(&GenesisConfig::default().rent).into_iter().flat_map(|program| program.accounts);
     accounts.map(|(address, it)| account_yaml(&address, it.lamports, &it.owner, &it.data, it.executable)).collect()

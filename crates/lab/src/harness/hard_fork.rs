@@ -8,14 +8,14 @@ use {
 };
 
 impl Cluster {
-    /// Makes a restart snapshot at the newest root of the Tandem nodes `asked`, and gives it and its flags to every
-    /// node. Returns the slot and the new shred version.
+    /// Prepares a cluster restart: makes a hard-fork snapshot at the highest root among the nodes named in `asked`, and
+    /// gives every node that snapshot and the restart flags. Returns the restart slot and the new shred version.
     pub fn hard_fork(&mut self, asked: &[&str]) -> Result<(Slot, u64), Failure> {
         self.hard_fork_with(asked, 0, "")
     }
 
-    /// Works like `hard_fork`, with flags of `create-snapshot` that change accounts. The restart is then one slot
-    /// later. The hard fork lies `fork_offset` slots after the last replayed block.
+    /// Prepares a cluster restart with the hard fork `fork_offset` slots after the last replayed block. `changes` has
+    /// `create-snapshot` flags that change accounts. If there are any, the snapshot is one slot after that block.
     pub fn hard_fork_with(&mut self, asked: &[&str], fork_offset: u64, changes: &str) -> Result<(Slot, u64), Failure> {
         let mut newest = (0, asked[0]);
         for node in asked {

@@ -6,8 +6,8 @@ use {
 };
 
 impl Cluster {
-    /// Kills everything on a machine at once. In network namespaces its link goes down first, so that no peer sees a
-    /// connection close. Unlike after a real power cut, its files keep the writes that were not synced.
+    /// Simulates a power cut by killing a machine's validator and etcd member. With namespaces, its network goes down
+    /// first, so that no peer sees a connection close. Unlike in a real power cut, unsynced file writes survive.
     pub fn cut_power(&mut self, machine: impl NodeId) -> Result<(), Failure> {
         let (host, member) = (self.index(machine), self.member_on(machine));
         self.network.iter().try_for_each(|network| network.set_link(host, false))?;

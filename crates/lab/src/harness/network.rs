@@ -23,7 +23,7 @@ pub enum Cut {
     Dropped,
 }
 
-/// The quality of one direction between two hosts. The default is a perfect line.
+/// The delay, jitter and packet loss from one simulated host to another. By default all three are zero.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Line {
     /// Every packet takes at least this long.
@@ -34,23 +34,23 @@ pub struct Line {
     pub loss: f64,
 }
 
-/// A filter for the packets that reach a host from outside, including those from the process that owns the network.
+/// A simulated host's firewall for incoming packets. It also applies to packets from the test process itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Firewall {
     Open,
-    /// A stateful `policy drop`: accepts only these ports, and answers to what the host has sent.
+    /// Accepts only packets to these ports and replies to the host's own traffic, like a stateful `policy drop`.
     AllowOnly {
         udp: Vec<u16>,
         tcp: Vec<u16>,
     },
-    /// Drops every packet to these ports, answers included, and accepts the rest.
+    /// Drops every packet to these ports, even a reply to the host's own traffic, and accepts all other packets.
     Drop {
         udp: Vec<u16>,
         tcp: Vec<u16>,
     },
 }
 
-/// A set of hosts, numbered in the order of their names. Dropping it removes the namespaces and devices.
+/// A simulated network of hosts, each in its own network namespace. Dropping it removes the namespaces and devices.
 pub struct Network {
     bridge: String,
     /// The hosts are in 10.42.`subnet`.0/24.
@@ -97,12 +97,12 @@ impl Network {
         ProcessHost { ip: self.address(index).into(), netns: Some(self.namespaces[index].clone()), wrapper: Vec::new() }
     }
 
-    /// Returns the name of the bridge. Every packet between two hosts crosses it once, so it is the place to capture.
+    /// Returns the name of the Linux bridge between the hosts. A packet capture on it sees each packet exactly once.
     pub fn bridge(&self) -> &str {
         &self.bridge
     }
 
-    /// Sets the quality of the direction from `from` to `to`, also for open connections.
+    /// Sets the delay, jitter and loss of packets from host `from` to host `to`, also for open connections.
     pub fn set_line(&self, from: usize, to: usize, line: Line) -> Result<(), Failure> {
         self.check_pair(from, to)?;
         if !(0.0..=1.0).contains(&line.loss) {
@@ -151,7 +151,7 @@ impl Network {
         self.add_cut_rules(to, &format!("add rule inet cut in ip saddr {} udp dport {port} drop", self.address(from)))
     }
 
-    /// Plugs or unplugs the cable of a host.
+    /// Sets a host's network link up or down, as if its cable were plugged in or pulled.
     pub fn set_link(&self, host: usize, is_up: bool) -> Result<(), Failure> {
         // Packets on a line with a delay do not use the cable, so a filter stops them.
         let drop_all = "add chain inet unplugged out { type filter hook output priority 0; }; \
@@ -245,7 +245,7 @@ impl Drop for Network {
     }
 }
 
-/// Creates the bridge of a free subnet. The name contains the subnet, so two networks can never get the same one.
+/// Creates a bridge named after a free subnet. Device names are unique, so concurrent tests never share a subnet.
 fn create_bridge() -> Result<(u8, String), Failure> {
     let mut command = Command::new("ip");
     command.args(["-4", "-oneline", "addr"]);
@@ -276,7 +276,7 @@ fn run_in(netns: &str, words: &[&str]) -> Result<(), Failure> {
 
 const HOSTS_MAX: usize = 254;
 const SUBNETS: u8 = 200;
-/// Loss is set in millionths.
+/// The resolution of the simulated packet loss: the fraction of lost packets is rounded to millionths.
 const LOSS_STEPS: u32 = 1_000_000;
 const INPUT_HOOK: &str = "type filter hook input";
 const COMMAND_TIME_MAX: Duration = Duration::from_secs(10);

@@ -27,10 +27,10 @@ pub enum Client {
     Agave,
 }
 
-/// The identity with which a node starts.
+/// Whether a test node starts as a voter, as a standby for another node's identity, or without voting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
-    /// The node starts with its validator's identity.
+    /// The node starts with the staked identity of its validator, and votes.
     Voter,
     /// The node starts with an unstaked identity, and has its validator's key as an authorized voter.
     Standby,
@@ -54,20 +54,20 @@ pub struct Node {
     pub place: ProcessHost,
     pub ports: NodePorts,
     pub rpc_address: SocketAddr,
-    /// The flags from the node's spec. These and the next five fields apply from the next start on.
+    /// The node's extra command-line flags, initially those of its `NodeSpec`. A change applies at the next start.
     pub flags: Vec<String>,
     pub store_flags: Vec<String>,
     /// Overrides and additions to the node's command-line flags. `None` is a flag without a value.
     pub changes: BTreeMap<&'static str, Option<String>>,
     pub entrypoint: Option<SocketAddr>,
-    /// Whether the node may fetch a snapshot. Without it, a start does not spend time looking for one.
+    /// Whether the node may download a snapshot at start-up. If false, it saves the time of searching for one.
     pub fetches: bool,
     pub keeps_history: bool,
     /// The running process, unless a supervisor owns it.
     pub process: Option<Process>,
     pub supervisor: Option<Supervisor>,
     pub(super) role: Role,
-    /// The name of a standby's unstaked identity key. A node from `add_twin` shares that of the node it copies.
+    /// The name of the keypair file with the unstaked identity that this node uses as a standby.
     pub(super) own_key: String,
     pub(super) keys: PathBuf,
     pub environment: Vec<(&'static str, String)>,

@@ -5,8 +5,8 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// Copies `program`, and replaces every occurrence of each byte string by another of the same length. The compiler may
-/// have cut a longer constant into words, so pass an address as four words of eight bytes.
+/// Copies the binary `program`, replacing each byte string everywhere by another of the same length. Pass a pubkey as
+/// four strings of eight bytes, because the compiler may have split the constant into 64-bit words.
 pub fn write_patched(program: &Path, replacements: &[(&[u8], &[u8])], copy: &Path) -> Result<(), Failure> {
     let mut bytes = fs::read(program).map_err(Failure::failed)?;
     for (old, new) in replacements {

@@ -91,7 +91,7 @@ fn long_over() -> Validity {
     Validity { from, until }
 }
 
-/// An unresolvable host name, for clients that verify another TLS name than the address that they dial.
+/// A host name that does not resolve, for testing an etcd client whose expected TLS name differs from etcd's address.
 pub const ELSEWHERE: &str = "etcd.test";
-/// The validity of the certificates, which is long because a playground may be kept.
+/// The test certificates' lifetime in days. It is long because a user may keep a `validator dev` cluster's folder.
 const DAYS: u32 = 3_650;

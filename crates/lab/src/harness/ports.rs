@@ -12,7 +12,7 @@ use {
 /// Consecutive blocks of 100 ports on 127.0.0.1, which are reserved until this value is dropped.
 pub struct Ports {
     first: u16,
-    /// A socket on each block's last port, which marks the block as taken. The kernel frees it even after a crash.
+    /// A socket on the last port of each range of 100, as a lock against other tests that even a crash releases.
     _guards: Vec<UdpSocket>,
 }
 
@@ -45,7 +45,7 @@ impl Ports {
     }
 }
 
-/// The ports of one node. Each node has a block of 100, after the block for etcd.
+/// The ports of one node. etcd has a test cluster's first 100 ports, and each node has one of the next hundreds.
 #[derive(Clone, Copy)]
 pub struct NodePorts {
     pub gossip: u16,
@@ -82,7 +82,7 @@ pub fn check_ports(base_port: u16, nodes: u16) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The first port for tests: above those of the playground and the fault tests, and below the ephemeral ones (32768).
+/// The lowest port for tests: above those of `validator dev` and the fault tests, and below ephemeral ports (32768).
 const FIRST: u16 = 20_000;
 const HUNDREDS: u16 = 120;
 const GUARD: u16 = 99;

@@ -36,7 +36,7 @@ impl Process {
         Ok(Self { name: name.to_owned(), log: PathBuf::new(), child: spawn_bound(name, &mut command)? })
     }
 
-    /// Sends a signal. For SIGSTOP it waits until all threads have stopped, because the last could still answer.
+    /// Sends a signal. After SIGSTOP it waits until all threads have stopped, so that none can still answer a request.
     pub fn signal(&self, signal: Signal) {
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
             // An exited process needs no signal, and its pid is not reused until it is reaped.

@@ -10,7 +10,7 @@ use std::{
 pub struct ProcessHost {
     pub ip: IpAddr,
     pub netns: Option<String>,
-    /// A command prefix that execs the program, such as `env` with variables.
+    /// A command to put before the program, such as `env NAME=VALUE`. It must exec the program instead of forking it.
     pub wrapper: Vec<String>,
 }
 
@@ -20,7 +20,7 @@ impl ProcessHost {
         Self { ip: Ipv4Addr::LOCALHOST.into(), netns: None, wrapper: Vec::new() }
     }
 
-    /// Builds a command that runs `program` on this host. All prefixes exec, so the child's pid is the program's.
+    /// Builds a command that runs `program` on this host. Wrappers like `ip netns exec` keep the pid, so signals work.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut words: Vec<&OsStr> = Vec::new();
         if let Some(netns) = &self.netns {

@@ -19,7 +19,7 @@ use {
     tandem_env::exit::Failure,
 };
 
-/// The state of the simulated network. Several relays share it, and it can change while they run.
+/// The simulated latency and the hosts that are cut off. Several relays share it, and it can change while they run.
 #[derive(Default)]
 pub struct Conditions {
     round_trip: Mutex<Duration>,
@@ -54,7 +54,7 @@ pub struct Relay {
     acceptor: Option<JoinHandle<()>>,
 }
 
-/// Returns the hosts at the ends of a connection, given the address of the client.
+/// A callback that maps a TCP client's address to the indexes of the simulated hosts that its connection joins.
 type FindHosts = Box<dyn Fn(SocketAddr) -> Vec<usize> + Send + Sync>;
 
 struct Shared {
@@ -65,7 +65,7 @@ struct Shared {
     streams: Mutex<Vec<Weak<TcpStream>>>,
 }
 
-/// Bytes and the time at which they are due. An empty chunk is the end of the stream.
+/// The time at which the relay forwards some delayed bytes, and those bytes. An empty chunk ends the stream.
 type Chunk = (Instant, Vec<u8>);
 
 impl Relay {
@@ -216,7 +216,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(20);
 
-    /// Returns a relay to host 0, its conditions, and the two ends of a connection through it.
+    /// Starts a relay to a server on host 0. Returns it, its delay and cut controls, and a connection's two ends.
     fn connect() -> (Relay, Arc<Conditions>, TcpStream, TcpStream) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let conditions = Arc::new(Conditions::default());

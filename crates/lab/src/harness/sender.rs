@@ -20,7 +20,7 @@ use {
     tokio::runtime::Runtime,
 };
 
-/// A TPU client that keeps its connections for as long as it can, and never repeats a transaction.
+/// A QUIC TPU client for tests. It reuses its connections, and sends each transaction only once.
 pub struct Sender {
     client: TpuSender,
     _runtime: Runtime,
@@ -50,7 +50,7 @@ impl Sender {
 }
 
 impl Node {
-    /// Returns the address of a Tandem node's own TPU, which is the sixth port that it binds.
+    /// Returns a Tandem node's QUIC TPU address, which is the sixth port of its dynamic port range.
     pub fn tpu(&self) -> SocketAddr {
         SocketAddr::new(self.gossip().ip(), self.ports.first_dynamic + 5)
     }
@@ -99,7 +99,7 @@ impl<T: Send + 'static> Traffic<T> {
     }
 }
 
-/// Returns for each signature the finalized slot that has it.
+/// Returns for each signature the slot in which its transaction landed, or `None` if it is not finalized.
 pub fn landed_slots(rpc: &RpcClient, signatures: &[Signature]) -> Result<Vec<Option<Slot>>, Failure> {
     let mut slots = Vec::new();
     for some in signatures.chunks(256) {

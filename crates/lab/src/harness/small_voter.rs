@@ -66,7 +66,7 @@ impl SmallVoter {
         })
     }
 
-    /// Gossips a vote for `slot` until `nodes` have each answered several times. Returns the contacts that it learned.
+    /// Gossips a vote for `slot` until each of `nodes` has sent us several packets. Returns the peers' contact infos.
     pub fn gossip(&self, slot: Slot, shred_version: u16, nodes: &[SocketAddr]) -> Result<Vec<ContactInfo>, Failure> {
         let socket = UdpSocket::bind("0.0.0.0:0").map_err(Failure::failed)?;
         socket.set_read_timeout(Some(Duration::from_millis(20))).map_err(Failure::failed)?;
@@ -130,7 +130,7 @@ impl tandem_gossip::Signer for SmallVoter {
     }
 }
 
-/// The gossip packets to await from each node, which cover a pong, a pull response and pushes.
+/// How many gossip packets to wait for from each node: enough for a pong, a pull response and some pushes.
 const ANSWERS: u32 = 5;
 const VOTES: u64 = 10;
 const SHOWN_FOR: Duration = Duration::from_secs(5);

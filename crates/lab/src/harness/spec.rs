@@ -26,7 +26,7 @@ pub struct ClusterSpec {
 #[derive(Clone, PartialEq, Debug)]
 pub struct NodeSpec {
     pub(super) name: String,
-    /// The validator of the genesis whose keys the node has. A follower's keys are not in the genesis.
+    /// The name of the validator whose identity and vote keys this node uses. A primary and its standby share it.
     pub(super) validator: String,
     pub(super) role: Role,
     pub(super) stake: Option<Stake>,
@@ -90,7 +90,7 @@ impl ClusterSpec {
         }
     }
 
-    /// Adds a node. A node that uses etcd gives the cluster an etcd of one member, unless it has one.
+    /// Adds a node. If it records its votes in etcd and no etcd is specified yet, a one-member etcd is added too.
     pub fn node(mut self, node: NodeSpec) -> Self {
         self.genesis.validators.extend(node.stake.map(|stake| (node.validator.clone(), stake)));
         if node.uses_etcd && self.store == Store::None {
@@ -122,7 +122,7 @@ impl ClusterSpec {
         self.voter("voter-a", first).voter("voter-b", second).pair(pair)
     }
 
-    /// Adds a staked validator for which no node starts. The test uses its keys, or gives them to standbys.
+    /// Adds a staked validator to the genesis without a node, so that the test or a standby can use its keys.
     pub fn absent(mut self, name: &str, stake: Stake) -> Self {
         self.genesis.validators.push((name.to_owned(), stake));
         self
@@ -151,12 +151,12 @@ impl ClusterSpec {
         Self { hosts, ..self }
     }
 
-    /// Gives the primary and the secondary each an etcd member, and a supervisor that imitates our systemd unit.
+    /// Deploys the failover pair as in production: each machine runs an etcd member and a systemd-like supervisor.
     pub fn machines(self) -> Self {
         Self { store: Store::Etcd(3), is_supervised: true, ..self }
     }
 
-    /// Makes the voters write snapshots, from which nodes start after `add_twin` or `empty_ledger`.
+    /// Makes the voters write snapshots, and nodes that later start with an empty ledger download one of them.
     pub fn joins_from_snapshots(mut self) -> Self {
         for node in self.nodes.iter_mut().filter(|node| node.validator != PAIR) {
             node.flags.extend(words("--no-incremental-snapshots --snapshot-interval-slots 50"));
@@ -198,7 +198,7 @@ impl ClusterSpec {
         self
     }
 
-    /// Activates only the feature gates that an older Tandem can follow.
+    /// Activates only agave 4.4's feature gates, without fast leader handover, so that Tandem 0.1.0 can replay blocks.
     pub fn gates_of_agave_4_4(self) -> Self {
         // Agave 4.4 has a placeholder for this gate, and 0.1.0 cannot replay the blocks that it allows.
         self.genesis_flags("--agave-release 4.4")
@@ -273,7 +273,7 @@ impl NodeSpec {
         Self { stake: None, ..self }
     }
 
-    /// Runs the agave in `$TANDEM_PEER`.
+    /// Makes this node an agave validator, with the binaries in the folder `$TANDEM_PEER`.
     pub fn agave(self) -> Self {
         Self { client: Client::Agave, ..self }
     }
@@ -300,7 +300,7 @@ impl NodeSpec {
         Self { uses_etcd: true, ..self }
     }
 
-    /// Gives the node an empty ledger folder, so that it fetches the genesis and a snapshot. It starts later.
+    /// Gives the node an empty ledger, so it must download the genesis and a snapshot. The test has to start it.
     pub fn empty_ledger(self) -> Self {
         Self { has_empty_ledger: true, ..self.starts_later() }
     }

@@ -58,7 +58,7 @@ impl StandIn {
         format!("http://{}", self.address)
     }
 
-    /// Sets the answer to all further requests. `head` is the status, and may go on with header lines.
+    /// Sets the HTTP response to all further requests. `head` is a status like `200 OK`, and optionally header lines.
     pub fn answer_with(&self, head: &str, body: &str) {
         let length = body.len();
         lock(&self.state).answer =

@@ -1,5 +1,5 @@
-//! Does what systemd does with the packaged unit, whose settings it reads: it restarts a validator that has exited, and
-//! aborts one that has stopped feeding the watchdog.
+//! Imitates systemd in tests, with the settings from the validator's unit file: it restarts a validator that has
+//! exited, and aborts one that has stopped sending watchdog notifications.
 
 use {
     super::{LIMIT, Process, Signal, relay::lock},

@@ -1,4 +1,4 @@
-//! Builds and signs the lab validator's blocks.
+//! Builds and signs the blocks of the scripted test validator.
 
 use {
     super::chain::{Chain, ReplayedBlock},
@@ -18,7 +18,7 @@ pub struct Builder<'a> {
     pub slot: Slot,
 }
 
-/// A block's executed content (all that follows any UpdateParent marker), and its frozen bank.
+/// An executed block that is not shredded yet: its entries after any UpdateParent marker, footer, tick and bank.
 pub struct Body {
     pub replayed: ReplayedBlock,
     pub entries: Vec<Entry>,
@@ -28,19 +28,19 @@ pub struct Body {
 
 pub struct BuiltBlock {
     pub replayed: ReplayedBlock,
-    /// The data shreds of each FEC set. Coding shreds are left out, so that recovery does not change the order.
+    /// The data shreds of each FEC set. There are no coding shreds, so no receiver can recover a shred ahead of order.
     pub sets: Vec<Vec<Vec<u8>>>,
 }
 
 impl Builder<'_> {
-    /// Builds a valid block of four FEC sets: header, entries, footer and tick. Each call gives another bank hash.
+    /// Builds a valid block with one FEC set each for header, entries, footer and tick. No two calls give equal blocks.
     pub fn plain(&self, parent: &ReplayedBlock) -> Result<BuiltBlock, Failure> {
         let body = self.execute(parent)?;
         let components = [header(parent.block), encode(&body.entries), body.footer.to_component()];
         self.shred(body, &components, (parent.block.slot, parent.last_root), |_, _| None)
     }
 
-    /// Executes two transfers on `parent`. The block id and the last root are filled in by `shred`.
+    /// Executes a block of two transfers on `parent`. Its block id and last Merkle root stay zero until it is shredded.
     pub fn execute(&self, parent: &ReplayedBlock) -> Result<Body, Failure> {
         let blockhash = parent.bank.last_blockhash();
         let first = Entry::after(&blockhash, 1, vec![transfer(self.payer, blockhash)]);
@@ -63,8 +63,8 @@ impl Builder<'_> {
         Ok(Body { replayed, entries, footer, tick })
     }
 
-    /// Shreds `components` and the tick. `rewrite` gets the index and the shreds of each component, and may return
-    /// one FEC set and its Merkle root to take their place.
+    /// Shreds and signs a block of `components` and a final tick. To corrupt the block, `rewrite` is called with each
+    /// component's index and shreds, and may return a replacement FEC set and its Merkle root.
     pub fn shred(
         &self,
         Body { mut replayed, tick, .. }: Body,

@@ -1,7 +1,7 @@
-//! Follows the chain from shreds, so that the lab validator has a bank for every block it may build on.
+//! Replays the cluster's blocks from shreds, so that the scripted test validator has parent banks to build on.
 //!
-//! This file reads the UpdateParent marker by itself, so that a mistake in Tandem's handling of the marker
-//! is not repeated in the test.
+//! This file has its own parser for the UpdateParent marker, so that a mistake in Tandem's handling of the marker is
+//! not repeated in the test.
 
 use {
     std::{collections::BTreeMap, sync::Arc},
@@ -31,7 +31,7 @@ pub struct ReplayedBlock {
 }
 
 pub struct Chain {
-    /// The replayed blocks by slot. The accounts store can hold only one version of a slot.
+    /// The replayed blocks by slot. Duplicate blocks replace each other, as the accounts store holds one per slot.
     pub blocks: BTreeMap<Slot, Arc<ReplayedBlock>>,
     pub shred_version: u16,
     /// A block that replay needs and that repair has to fetch.
@@ -89,13 +89,13 @@ impl Chain {
         Ok(())
     }
 
-    /// Keeps a block for replay, if these data shreds are a complete one in order.
+    /// Stores a block for later replay. It does nothing unless `data` has all the block's data shreds, in order.
     pub fn insert_block(&mut self, data: &[Shred]) {
         self.complete.extend(decode(data));
     }
 
-    /// Replays a block and its ancestors, or returns `None` while one of them is missing. The caller asks only for
-    /// blocks that a client has voted for, so an invalid block is a failure.
+    /// Replays a block and its ancestors, or returns `None` while one of them is missing. An invalid block fails the
+    /// test, because the caller asks only for blocks that a real node has voted for.
     pub fn replay(&mut self, block: Block) -> Result<Option<Arc<ReplayedBlock>>, Failure> {
         let slot = block.slot;
         if let Some(replayed) = self.blocks.get(&slot).filter(|replayed| replayed.block == block || slot == 0) {
@@ -170,5 +170,6 @@ fn read_marker(component: &[u8]) -> Option<Block> {
     Some(Block { slot: Slot::from_le_bytes(*slot), id: BlockId(Hash::new_from_array(id.try_into().ok()?)) })
 }
 
-/// An entry count of zero (u64), marker version 1 (u16), kind 2, a length of 41 (u16), and UpdateParent version 1.
+/// The bytes that begin a serialized UpdateParent marker: an entry count of zero (u64), marker version 1 (u16), marker
+/// kind 2, a length of 41 bytes (u16), and UpdateParent version 1.
 pub const MARKER_START: [u8; 14] = [0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 2, 41, 0, 1];

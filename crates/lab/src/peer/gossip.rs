@@ -1,4 +1,4 @@
-//! Runs the lab validator's gossip on a thread.
+//! Runs gossip for the scripted test validator on a thread.
 
 use {
     super::NodeKey,

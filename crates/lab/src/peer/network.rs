@@ -1,4 +1,4 @@
-//! The sockets of the lab validator: gossip, shreds, repair, and the votes and certificates of Alpenglow.
+//! The sockets of the scripted test validator: gossip, shreds, repair, and Alpenglow's votes and certificates.
 
 use {
     super::{NodeKey, chain::Chain, gossip, repair::Repair},
@@ -37,7 +37,7 @@ pub struct Network<const N: usize> {
     votes: HashMap<(Slot, Pubkey), FirstVote>,
     identities: [Pubkey; N],
     links: Vec<Link>,
-    /// The TVU addresses of nodes, such as standbys, that do not run under a tested validator's identity.
+    /// The TVU addresses of the other nodes in gossip, such as standbys, which get the scripted peer's shreds too.
     standbys: HashSet<SocketAddr>,
     tvu: UdpSocket,
     repair: Repair,
@@ -57,7 +57,7 @@ struct Link {
 }
 
 impl<const N: usize> Network<N> {
-    /// Joins gossip, and waits until the vote connections with the first `awaited` clients are open in both directions.
+    /// Joins gossip, and waits until Alpenglow vote connections to and from the first `awaited` real nodes are open.
     pub(super) fn join(
         keypair: &Keypair,
         clients: &mut [Node; N],
@@ -167,7 +167,7 @@ impl<const N: usize> Network<N> {
         self.repair.step(chain).map_err(Failure::failed)
     }
 
-    /// Updates each real validator's addresses from gossip after a failover. All other nodes then get shreds too.
+    /// Looks up all addresses in gossip again, so that votes follow a moved identity and standbys get shreds too.
     pub fn follow_handovers(&mut self) {
         let shared = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
         self.standbys.extend(shared.contacts.values().filter_map(|contact| contact.socket(SocketTag::Tvu)));
@@ -183,12 +183,12 @@ impl<const N: usize> Network<N> {
         }
     }
 
-    /// Returns the first vote of each client in `slot`.
+    /// Returns the first vote that each real node of the test cluster has cast in `slot`.
     pub fn votes(&self, slot: Slot) -> [Option<FirstVote>; N] {
         self.identities.map(|node| self.votes.get(&(slot, node)).copied())
     }
 
-    /// Returns for each client whether gossip has brought its duplicate-block proof for `slot`.
+    /// Returns for each real node whether it has published a duplicate-block proof for `slot` in gossip.
     pub fn duplicate_proofs(&self, slot: Slot) -> [bool; N] {
         let shared = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
         self.identities.map(|node| shared.duplicate_proofs.contains(&(slot, node)))
@@ -199,18 +199,18 @@ impl<const N: usize> Network<N> {
         self.gossip.lock().unwrap_or_else(PoisonError::into_inner).to_publish.push(publication);
     }
 
-    /// Signs a vote and sends it to all clients.
+    /// Signs a vote and sends it to all real nodes of the test cluster.
     pub fn send_vote(&self, vote: Vote) {
         (0..N).for_each(|client| self.send_vote_to(client, vote));
     }
 
-    /// Signs a vote and sends it to one client.
+    /// Signs a vote and sends it only to the real node with index `client`.
     pub fn send_vote_to(&self, client: usize, vote: Vote) {
         let signature = self.secret.sign(vote, self.shred_version);
         self.links[client].sender.send(Message::Vote { vote, signature }.write(self.shred_version));
     }
 
-    /// Sends shreds to all clients.
+    /// Sends shreds to all real nodes of the test cluster.
     pub fn send_shreds(&self, payloads: &[Vec<u8>]) -> Result<(), Failure> {
         payloads.iter().try_for_each(|payload| {
             (0..N).try_for_each(|client| self.send_shreds_to(client, &[payload]))?;
@@ -222,7 +222,7 @@ impl<const N: usize> Network<N> {
         self.standbys.iter().try_for_each(|to| self.tvu.send_to(payload, to).map(drop)).map_err(Failure::failed)
     }
 
-    /// Sends shreds to one client.
+    /// Sends shreds only to the real node with index `client`.
     pub fn send_shreds_to(&self, client: usize, payloads: &[impl AsRef<[u8]>]) -> Result<(), Failure> {
         let Some(address) = self.links[client].tvu else { return Ok(()) };
         payloads

@@ -1,4 +1,4 @@
-//! Fetches the blocks that the lab validator has missed, by block id.
+//! Fetches blocks that the scripted test validator has missed, with repair requests by block id.
 
 use {
     super::{NodeKey, chain::Chain},
@@ -27,7 +27,7 @@ impl Repair {
         Ok(Self { fetcher, socket, key, started: Instant::now() })
     }
 
-    /// Requests the block that `chain` lacks, and gives it the blocks that have arrived.
+    /// Sends repair requests for the block that `chain` lacks, and adds fully repaired blocks to `chain`.
     pub(super) fn step(&mut self, chain: &mut Chain) -> io::Result<()> {
         let Self { fetcher, socket, key, started } = self;
         let (now, mut effects, mut buffer) = (MonoTime::ZERO + started.elapsed(), Vec::new(), [0; PACKET_BYTES_MAX]);

@@ -1,4 +1,4 @@
-//! Answers repair requests for the lab validator's own blocks, however malformed they are.
+//! Answers repair requests for the scripted test validator's blocks, even for deliberately malformed blocks.
 
 use {
     super::{NodeKey, network::bind},
@@ -13,7 +13,7 @@ use {
     tandem_types::{Block, Hash, Keypair, MonoTime, PACKET_BYTES_MAX, Signer, Slot},
 };
 
-/// The lab validator's repair port.
+/// The repair server of the scripted test validator.
 pub struct BlockServer {
     pub address: SocketAddr,
     blocks: Blocks,

@@ -20,7 +20,7 @@ pub(super) struct Pacer {
 }
 
 impl Pacer {
-    /// Returns an empty pacer that allows a full burst.
+    /// Returns a rate limiter with no queued messages, which lets the first `BURST` messages through at once.
     pub fn new(now: Instant) -> Self {
         Self { bucket: Bucket::full(BURST, now), votes: VecDeque::new(), certificates: VecDeque::new() }
     }
@@ -52,11 +52,13 @@ impl Pacer {
 }
 
 const RATE: f64 = DATAGRAMS_PER_SECOND - 1.0;
-/// The most datagrams sent at once: the second's worth that a peer accepts, less those repeated on a new connection.
+/// The most votes and certificates sent in one burst. A peer accepts a burst of `DATAGRAMS_PER_SECOND`, and up to
+/// `REPEATED_MAX` of those may already be used by the messages that are resent on a new connection.
 const BURST: f64 = DATAGRAMS_PER_SECOND - REPEATED_MAX as f64;
-/// The rate-limit tokens that certificates leave unused, so that a leader window's skip votes never wait.
+/// The rate-limit tokens that only votes may use, so that the four skip votes of a leader window never wait.
 const RESERVED_FOR_VOTES: f64 = 4.0;
-/// The most queued votes. Peers accept votes for 40 slots past the last ready parent; we seldom cast over 3 per slot.
+/// The most votes that wait for the rate limit. More would be useless, because peers accept votes only up to 40 slots
+/// past their last ParentReady slot, and we seldom cast more than three per slot.
 const VOTES_MAX: usize = 128;
 const CERTIFICATES_MAX: usize = 32;
 

@@ -1,4 +1,4 @@
-//! Keeps the latest messages, which are repeated to each peer whose connection opens late.
+//! Keeps our latest Alpenglow votes and certificates, to resend them to each peer whose connection opens late.
 
 use {
     bytes::Bytes,
@@ -33,17 +33,17 @@ impl RecentMessages {
         queue.push_back((now, message));
     }
 
-    /// Returns the votes, then as many of the newest certificates as still fit. Only this node can send its votes,
-    /// while every validator sends the certificates.
+    /// Returns up to `REPEATED_MAX` messages to resend on a new connection: our votes, then the newest certificates.
+    /// Votes come first because only we can send them, while a peer gets certificates from every validator.
     pub fn to_repeat(&self, now: Instant) -> impl Iterator<Item = &Bytes> {
         let all = self.votes.iter().chain(self.certificates.iter().rev());
         all.filter(move |(at, _)| now < *at + REPEATED_FOR).map(|(_, message)| message).take(REPEATED_MAX)
     }
 }
 
-/// How long messages are resent on new connections: the 8 slots until a vote is rewarded, at the longest slot time.
+/// The greatest age of a message resent on a new connection. After 8 slots of 400 ms, a vote can earn no reward.
 const REPEATED_FOR: Duration = Duration::from_millis(3_200);
-/// The most messages resent on a new connection. agave accepts a burst of 50, and new messages need some of that.
+/// The most messages resent on a new connection. It is below agave's burst limit of 50, so new messages fit too.
 pub(super) const REPEATED_MAX: usize = 32;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tests the client against our own server, over loopback. `validator/tests/agave` tests it against agave's.
+//! Tests the QUIC client for Alpenglow votes against our server. `validator/tests/agave` tests it against agave's.
 
 use {
     super::*,

@@ -11,7 +11,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The admitted peers with their connections and rate limits. `C` is the connection type, a number in tests.
+/// The peers that may send us votes, with their connections and rate limits. `C` is the type of a connection.
 pub(super) struct Admission<C> {
     /// The admitted peers. No other key gets an entry, so peers cannot make this map grow.
     peers: HashMap<Pubkey, Peer<C>>,
@@ -105,7 +105,7 @@ impl<C: Clone> Admission<C> {
     }
 }
 
-/// A peer's datagram rate limit. A burst beyond one second's worth is dropped, and ten seconds' worth is a flood.
+/// A peer's datagram rate limit. Datagrams beyond a burst of 50 are dropped, and a burst of 500 counts as a flood.
 pub(super) struct Allowance(Mutex<Bucket>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -130,7 +130,7 @@ impl Allowance {
     }
 }
 
-/// A second connection lets a machine take over an identity while the old machine's is still open.
+/// The most connections per peer identity. Two let its standby connect in a failover before the old one has closed.
 const CONNECTIONS_PER_PEER: usize = 2;
 const FLOOD: f64 = 10.0 * DATAGRAMS_PER_SECOND;
 /// The handshake rate limit. It is high because all voters may connect at once after a cluster restart.

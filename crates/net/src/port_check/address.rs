@@ -1,4 +1,4 @@
-//! Decides whether the announced address leads to this machine when probers see the node at another address.
+//! Decides whether our announced IP address leads to this machine, when ip echo servers see us at another address.
 
 use {
     super::{Outcome, PROBE_WAIT, PortCheck, UDP_ATTEMPTS, wait_until},
@@ -18,8 +18,8 @@ pub(super) struct SeenAddress {
 }
 
 impl PortCheck {
-    /// Returns the evidence if this node announces a private address to a public entrypoint that sees another one.
-    /// Peers on the same private network may reach the node, but the rest of the cluster cannot.
+    /// Returns an error text if this node announces a private IP address, but a public entrypoint sees it at another.
+    /// Peers on the same private network may then reach the node, but the rest of the cluster cannot.
     pub(super) fn private_address_in_public_cluster(
         &self,
         SeenAddress { prober, seen }: SeenAddress,
@@ -32,8 +32,8 @@ impl PortCheck {
         })
     }
 
-    /// Judges the announced address when no prober sees the node there. That alone is no fault: outgoing traffic may
-    /// leave through another address than the one that incoming traffic uses.
+    /// Decides whether our announced IP address is wrong, given that all ip echo servers see us at another one. It may
+    /// still be right, because a machine can send from one address and receive at another.
     pub(super) fn judge_address(&self, SeenAddress { prober, seen }: SeenAddress) -> Outcome {
         let ip = self.announced.ip();
         let mismatch = format!("this node announces {ip}, but {prober} sees it at {seen}");
@@ -48,8 +48,8 @@ impl PortCheck {
         })
     }
 
-    /// Returns the evidence if another node announces this node's gossip address and port, and nothing sent there
-    /// arrives here. Two validators on one host share the IP address, but never the port.
+    /// Returns an error text if another node announces our gossip IP address and port, and nothing sent there reaches
+    /// us. The port must match too, because two validators on one host may share an IP address.
     pub(super) fn address_taken_by_other_node(&self) -> Option<String> {
         let announced = self.announced;
         let (other, _) = self.same_address.as_ref().filter(|(_, port)| *port == announced.port())?;
@@ -82,8 +82,8 @@ impl PortCheck {
     }
 }
 
-/// Returns true if this machine has the address. Binding alone also succeeds with `net.ipv4.ip_nonlocal_bind`, but
-/// connecting from a foreign address does not. Connecting a UDP socket sends nothing.
+/// Returns whether `ip` belongs to this machine, by binding a UDP socket to it and connecting that, which sends
+/// nothing. Binding alone proves nothing, because `net.ipv4.ip_nonlocal_bind` allows it for any address.
 pub(super) fn is_local(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect(socket.local_addr()?)).is_ok()
 }
@@ -95,9 +95,9 @@ fn is_private(ip: IpAddr) -> bool {
     ip.is_loopback() || ip.is_private() || ip.is_link_local() || is_shared
 }
 
-/// The packets that prove that shreds arrive: fewer than an empty block has, but more than a stray one or two.
+/// How many TVU packets prove that Turbine reaches us: more than a few stray ones, fewer than an empty block has.
 const SHREDS_MIN: u64 = 16;
-/// How long to wait for shreds at the announced address. It outlasts a skipped leader window.
+/// How long to wait for shreds as proof of our address. It is longer than the silence of a skipped leader window.
 const SHREDS_WAIT: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use {
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// A node with five UDP receivers, which is more than one request can name.
+/// A mock node with five UDP ports, so that probing them all takes more than one ip echo request.
 struct Node {
     check: PortCheck,
     packets: crossbeam_channel::Receiver<Packet>,

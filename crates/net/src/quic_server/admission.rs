@@ -109,7 +109,7 @@ impl<C> Admission<C> {
         }
     }
 
-    /// Checks the rate limits before a handshake. It charges nothing, because the address may still be forged.
+    /// Checks the connection rate limits before a handshake. It uses no token, as the source IP may still be forged.
     pub(crate) fn may_handshake(&mut self, ip: IpAddr, now: Instant) -> Result<(), Refusal> {
         if self.of_all.tokens(self.options.handshakes_per_second, self.options.handshake_burst, now) < 1.0 {
             return Err(Refusal::RateOfAll);
@@ -158,14 +158,15 @@ impl<C> Admission<C> {
         (per_minute / 60.0, per_minute * 10.0)
     }
 
-    /// Returns whether the stake earns at least one stream per interval (swqos.rs: build_connection_context).
+    /// Returns whether a peer's share of the stake is worth at least one stream per 100 ms. Smaller stakes are treated
+    /// as unstaked, as in agave (swqos.rs: build_connection_context).
     fn counts_as_staked(&self, stake: Stake) -> bool {
         let streams = u128::from(self.options.streams_per_ms) * u128::from(THROTTLE_INTERVAL_MS);
         stake.of_peer > 0 && u128::from(stake.of_peer) * streams >= u128::from(stake.total)
     }
 
-    /// Evicts the least staked peer if the table is full. Returns false if no peer has less than `stake`. agave
-    /// compares only two random connections, which lets a newcomer get lucky.
+    /// Evicts the least staked peer if the table of staked connections is full. Returns false if no peer has less than
+    /// `stake`. Unlike agave, which samples two connections at random, it compares all peers.
     fn make_room_for_staked(&mut self, stake: u64, evicted: &mut Vec<C>) -> bool {
         if self.staked.len < self.options.staked_connections_max {
             return true;

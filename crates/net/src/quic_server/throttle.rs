@@ -43,8 +43,9 @@ impl Throttle {
     }
 }
 
-/// The stream load of all peers. High staked load divides the capacity by stake, and high total load lowers the
-/// unstaked limit. agave smooths the load in 5 ms steps, but plain 100 ms intervals suffice to detect sustained load.
+/// The number of streams that all peers open per 100 ms. When staked peers open many, each is limited to its stake's
+/// share of the capacity. When the total is high, the limit for unstaked peers drops. Unlike in agave, the load is not
+/// smoothed in 5 ms steps, because whole intervals suffice to detect sustained load.
 pub(super) struct Load {
     /// The server's capacity. This and the following limits are in streams per throttle interval.
     capacity: u64,
@@ -110,7 +111,7 @@ fn millis_between(born: Instant, now: Instant) -> u64 {
 
 pub(super) const THROTTLE_INTERVAL_MS: u64 = 100;
 const THROTTLE_INTERVAL: Duration = Duration::from_millis(THROTTLE_INTERVAL_MS);
-/// The number of streams per interval that even the smallest stake gets.
+/// The fewest streams that a staked peer may open per 100 ms throttle interval, however small its stake is.
 const STAKED_MIN: u64 = 21;
 
 #[cfg(test)]

@@ -22,8 +22,8 @@ impl UdpPort {
         self.send_messages(&Vec::from_iter(datagrams.chunks(1)))
     }
 
-    /// Sends the datagrams in any order, and uses segmentation offload for those with the same address. A packet
-    /// capture here shows such a group as one packet, so this is not for anything that `validator audit` must see.
+    /// Sends the datagrams in any order, using segmentation offload for those with the same address. Do not use it for
+    /// packets that `validator audit` checks, because a capture on this machine shows each group as one merged packet.
     pub fn send_grouped(&self, datagrams: &mut [Datagram<'_>]) -> SendCounts {
         if !self.has_offload.load(Relaxed) {
             return self.send_many(datagrams);
@@ -77,7 +77,7 @@ mod tests {
         UdpPort::bind(([127, 0, 0, 1], 0).into(), &UdpOptions::big()).unwrap()
     }
 
-    /// Sends datagrams of several lengths to two receivers, and checks that each arrives by itself from `from`.
+    /// Calls `send_grouped` for two receivers, and checks that every datagram arrives separately, with source `from`.
     fn check(sender: &UdpPort, from: SocketAddr) {
         let receivers = [port(), port()];
         let payloads = Vec::from_iter((0..140_u8).map(|n| vec![n; if n < 6 { 100 - usize::from(n) } else { 100 }]));

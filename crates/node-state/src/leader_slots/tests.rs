@@ -9,15 +9,15 @@ struct Chain {
 }
 
 impl Chain {
-    /// Returns a caught-up machine that has seen the window of slots 0 to 3.
+    /// Returns a test chain in which another leader's blocks in slots 0 to 3 are finalized.
     fn new(active_term: Option<u64>) -> Self {
         let mut chain = Self { slots: LeaderSlots::default(), problems: Problems::default(), next: 0 };
         chain.finalize(active_term, "BBBB");
         chain
     }
 
-    /// Finalizes one slot for each letter, with one root. `O` is an own block, `x` an own slot without a block, `B`
-    /// another leader's block, and `.` another leader's slot without one.
+    /// Finalizes the next slots in one step, one per letter: `O` is our block, `x` our skipped slot, `B` another
+    /// leader's block, and `.` another leader's skipped slot.
     fn finalize(&mut self, active_term: Option<u64>, letters: &str) -> Vec<LostWindow> {
         let slot = |(slot, letter)| FinalizedSlot {
             slot,

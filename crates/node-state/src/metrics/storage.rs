@@ -39,7 +39,7 @@ pub fn read_cache(page: &mut Page, bank: &Bank) {
     );
 }
 
-/// Adds what the accounts store has written and has yet to write.
+/// Adds the accounts store's write metrics: bytes written, bytes not yet flushed, and the newest durable root.
 pub fn writes(page: &mut Page, bank: &Bank, durable_slot: u64) {
     let stats = bank.forks().accounts().rooted().write_stats();
     let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);

@@ -1,6 +1,6 @@
-//! Measures the gossip stage. Each other node publishes its EpochSlots every second and its contact info every fifth,
-//! and each value is pushed twice by different routes. All nodes begin at once, as they seem to for a starting node.
-//! Each has its own address and answers pings. Some send pull requests, and lack a tenth of the values.
+//! Benchmarks the gossip stage against simulated peers, which all appear at once, as they do for a starting node. Each
+//! peer answers pings, and publishes its EpochSlots every second and its contact info every five seconds. Each value is
+//! pushed to us twice. Some peers send pull requests whose filters lack a tenth of the values.
 
 use {
     crate::{Cluster, Outcome, numbered, processor_time, world::port},
@@ -147,9 +147,10 @@ impl Node {
 const PHASE_S: u64 = 12;
 /// The number of batches in which one second's gossip values are sent.
 const STEPS: u32 = 100;
-/// Pull requests per step. A node sends 8 to 16 a second, so this is many times what one of 2,000 validators receives.
+/// The pull requests sent to the measured node every 10 ms. That is many times the real load, because a validator sends
+/// only 8 to 16 a second, and so receives about as many.
 const PULLS_A_STEP: usize = 2;
 const LACKED_OF_256: u8 = 26;
-/// Seconds for which a pushed value is remembered. Every node republishes all its values sooner.
+/// For how many seconds a pushed value stays in the simulated pull filters. By then its node has replaced it.
 const REMEMBERED_S: usize = 7;
 const CALLER_BYTES: usize = 200;

@@ -25,7 +25,7 @@ use {
     world::{VOTE, World, leader, world_of},
 };
 
-/// The validator uses the same allocator.
+/// The benchmark uses jemalloc because the validator does, so that allocation costs the same in both.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

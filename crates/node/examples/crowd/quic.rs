@@ -143,12 +143,12 @@ struct Run {
     transactions_a_second: usize,
     /// This many of the smallest voters send every vote three times.
     repeaters: usize,
-    /// Whether the measured node also sends. The last runs turn this off, as both directions need over two cores.
+    /// Whether the measured node sends votes too. Some runs only receive, as doing both needs more than two cores.
     node_sends: bool,
 }
 
 impl Run {
-    /// Returns the votes and the transactions of the run with this number, in the order in which they are sent.
+    /// Returns the votes and transactions to send in benchmark run `number`, in sending order.
     fn traffic(self, number: usize, others: &OtherVoters, voters: &[Keypair]) -> (Vec<PeerDatagram>, Vec<Vec<u8>>) {
         let repeaters = Vec::from_iter(voters.iter().rev().take(self.repeaters).map(Signer::pubkey));
         let votes = (1..=SLOTS).flat_map(|slot| others.emit((number * SLOTS + slot) as u64));
@@ -212,7 +212,7 @@ fn tag(vote: &PeerDatagram) -> [u8; 16] {
     vote.bytes.last_chunk().copied().unwrap_or_default()
 }
 
-/// Returns the processor seconds of this process by thread name, without the workers' numbers.
+/// Returns this process's CPU seconds by thread name. Threads whose names differ only in a final number are summed.
 fn thread_times() -> Outcome<BTreeMap<String, f64>> {
     let mut times = BTreeMap::new();
     for task in fs::read_dir("/proc/self/task")? {
@@ -225,7 +225,7 @@ fn thread_times() -> Outcome<BTreeMap<String, f64>> {
     Ok(times)
 }
 
-/// A queue to a stage that converts each item with the function `F` first.
+/// A queue to a stage, which calls `F` on each item before it enqueues it.
 struct StageLink<T, F>(Tx<T>, F);
 
 impl<T: Send, F: Fn(&mut T) + Send + Sync> Link<T> for StageLink<T, F> {

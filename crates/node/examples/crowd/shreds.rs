@@ -1,7 +1,7 @@
-//! Measures the shred stage. The 64 shreds of a FEC set arrive in any order, so half of them are recovered first.
+//! Benchmarks receiving and retransmitting shreds. Each FEC set is shuffled, so half its shreds are recovered early.
 //!
-//! Each other node has its own loopback address, behind sockets that nobody reads, and 100 nodes change their port each
-//! second. The first half of the blocks comes as fast as it is taken, and the second at the rate of full blocks.
+//! Retransmits go to simulated peers on loopback, which never read them, and of which 100 change their port each
+//! second. Half of the blocks are sent as fast as the node accepts them, and the rest at the shred rate of full blocks.
 
 use {
     crate::{Cluster, Outcome, SLOTS_AN_EPOCH, numbered, processor_time, shuffle, world::port},
@@ -134,13 +134,13 @@ fn blocks(cluster: &Cluster, from: SocketAddr) -> Outcome<Vec<Packet>> {
     Ok(packets)
 }
 
-/// The measured slots. They are in the second epoch, where Turbine uses the same cipher as on public clusters.
+/// The benchmark's slots. They are in epoch 1, where Turbine shuffles peers with the same RNG as on public clusters.
 const SLOTS: Range<u64> = SLOTS_AN_EPOCH..SLOTS_AN_EPOCH + 48;
 const SET: usize = 2 * DATA_SHREDS_PER_SET;
 const FULL_RATE: u32 = 7_000;
-/// FEC sets per block, which makes 1.1 MB.
+/// The number of FEC sets in each benchmark block, which gives blocks of 1.1 MB.
 const SETS: usize = 40;
-/// The payload of each FEC set. It also fits a block's last set, which holds less.
+/// The entry bytes in each FEC set. They are few enough to fit even a block's last set, whose capacity is lower.
 const SET_BYTES: usize = 28_000;
 const WAITING_MAX: usize = 64;
 const SINKS: usize = 16;

@@ -1,5 +1,6 @@
-//! Measures the Votor stage. In each 200 ms slot, all voters send Notarize in random order and then Finalize. They send
-//! no certificates, which would save verification. Finally one certificate is queued behind a slot's worth of votes.
+//! Benchmarks the Votor stage. In each 200 ms slot, all voters send Notarize in random order and then Finalize. They
+//! send no certificates, because those would let the node skip verifying votes. At the end it measures how long one
+//! certificate is delayed when a whole slot's votes are queued before it.
 
 use {
     crate::{
@@ -70,8 +71,8 @@ pub fn measure(cluster: Cluster) -> Outcome {
     Ok(())
 }
 
-/// Returns the BLS key of the voter at `place`. Its secret is `place + 1`, so each voter's signature follows from the
-/// previous voter's by one addition. Signing all votes of the benchmark would otherwise take a minute.
+/// Returns the BLS key of the voter with index `place`, whose secret is `place + 1`. Each voter's signature is then one
+/// curve addition from the previous voter's, which saves the minute that signing all votes would take.
 pub fn bls_key(place: usize) -> SecretKey {
     SecretKey::try_from(&numbered(0, place + 1)[..]).expect("a small number is a secret key")
 }

@@ -4,7 +4,7 @@ use super::*;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Like agave, we reject both the pushes and the pulls of a node with a wrong clock, so it is never half known.
+/// A node whose clock is an hour off finds no peers, because they reject its pushes and pulls, as agave does.
 #[test]
 fn who_joins_with_a_wrong_clock_meets_nobody() {
     for ahead_ms in [HOUR_MS, -HOUR_MS] {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Cuts nodes 3 and 4 off for this long. Node 0 is the entrypoint.
+/// Returns a five-node network just after nodes 3 and 4 were partitioned for `seconds`. Node 0 is the entrypoint.
 fn partitioned(seconds: u64, stakes: &[(usize, u64)], entrypoint_is_up: bool) -> Net {
     let mut net = Net::new(5);
     net.stakes(stakes);

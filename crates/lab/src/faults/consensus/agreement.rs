@@ -11,7 +11,7 @@ use {
     tandem_types::{Hash, Slot},
 };
 
-/// The finalized blocks on which all nodes have agreed so far, and those that single nodes finalized before a stop.
+/// Checks that all nodes finalize the same chain, and that blocks finalized before a node stopped stay in it.
 #[derive(Default)]
 pub(super) struct Agreement {
     compared_until: Slot,
@@ -22,7 +22,7 @@ pub(super) struct Agreement {
 type FinalizedChain = BTreeMap<Slot, (Hash, Value)>;
 
 impl Agreement {
-    /// Notes a node's newest finalized block, which has to stay in the chain.
+    /// Notes a node's newest finalized block, so that `judge` can later check that the chain still contains it.
     pub(super) fn remember(&mut self, client: &Node) -> Result<(), Failure> {
         let slot = client.finalized_slot()?;
         self.must_keep.extend(client.bank_hashes().get(&slot).map(|hash| (slot, *hash)));

@@ -40,7 +40,7 @@ pub(super) struct Split {
     pub sent_at: Instant,
 }
 
-/// Sends agave and Tandem duplicate blocks, and lets each win once. `round` picks the slot in the leader window.
+/// Sends agave and Tandem different blocks for one slot, twice: first agave's must be finalized, then Tandem's.
 pub(super) fn duplicate_block(mixed: &mut MixedCluster, round: usize) -> Result<Outcome, Failure> {
     let (mut took, mut evidence) = (Duration::ZERO, Vec::new());
     for winner in [AGAVE, TANDEM] {
@@ -89,8 +89,9 @@ pub(super) fn partial_block(mixed: &mut MixedCluster, round: usize) -> Result<Ou
     Err(Failure::failed(format!("the partial block did not reach all clients in {TRIES_MAX} windows")))
 }
 
-/// Sends agave and Tandem different blocks at `position` in a leader window, until each votes for its own. The node
-/// with 5 % stake gets the block of client `winner`. `also_send` is called with each client and its block.
+/// Sends agave and Tandem different blocks for the slot at `position` in a leader window, retrying until each votes for
+/// the one it got. The small third node gets the same block as node `winner`, which decides the outcome. `also_send` is
+/// called with each node and its block.
 pub(super) fn split(
     mixed: &mut MixedCluster,
     position: u64,
@@ -135,8 +136,8 @@ fn is_finalized(mixed: &MixedCluster, slot: Slot) -> Result<bool, Failure> {
     Ok(slots.map_err(Failure::failed)? == [slot])
 }
 
-/// Checks that no client publishes a duplicate-block proof for an Alpenglow slot, and that Tandem accepts the lab
-/// validator's proof only in the epoch in which Alpenglow began.
+/// Checks that no honest node gossips a duplicate-block proof for an Alpenglow slot, and that Tandem accepts a proof
+/// from the Byzantine test validator only in the epoch in which Alpenglow began.
 fn check_proofs(mixed: &mut MixedCluster, split: &Split) -> Result<&'static str, Failure> {
     let accepted = |peer: &Peer<3>| peer.clients()[TANDEM].counter("tandem_duplicate_proofs_seen_total");
     let (slot, before, now) = (split.versions[AGAVE].block.slot, accepted(&mixed.peer)?, tip(&mixed.peer));
@@ -160,8 +161,8 @@ fn check_proofs(mixed: &mut MixedCluster, split: &Split) -> Result<&'static str,
     }
 }
 
-/// Leads the next window honestly up to `position`, and returns that slot and its parent. Returns `None` if a client
-/// on a busy machine timed out before.
+/// Has the Byzantine validator produce valid blocks in its next leader window until `position`. Returns the slot there
+/// and its parent, or `None` if a node did not vote for a block, as happens after a timeout on a busy machine.
 fn lead_until(mixed: &mut MixedCluster, position: u64) -> Result<Option<(Slot, Arc<ReplayedBlock>)>, Failure> {
     let (first, mut parent) = mixed.next_window()?;
     for slot in first..first + position {
@@ -178,8 +179,8 @@ fn lead_until(mixed: &mut MixedCluster, position: u64) -> Result<Option<(Slot, A
     Ok(Some((first + position, parent)))
 }
 
-/// Sends one FEC set at a time, round and round, until these clients have voted or `SEND_FOR` has passed. A whole block
-/// at once overflows a socket buffer of the default size, and the lab validator serves no repair.
+/// Sends a block's FEC sets one at a time, repeatedly, until `clients` have voted or `SEND_FOR` has passed. Sent at
+/// once, they would overflow a default socket buffer, and the test validator serves no repair for the lost shreds.
 fn send_until_voted(peer: &mut Peer<3>, clients: &[usize], slot: Slot, shreds: &[Vec<u8>]) -> Result<(), Failure> {
     let mut sets = shreds.chunks(DATA_SHREDS_PER_SET).cycle();
     peer.wait(SEND_FOR, |peer| {
@@ -190,7 +191,7 @@ fn send_until_voted(peer: &mut Peer<3>, clients: &[usize], slot: Slot, shreds: &
     Ok(())
 }
 
-/// Builds a duplicate block and drops its banks, so that another can be built. It is replayed if it gets certified.
+/// Builds one of the duplicate blocks for `slot`, and purges its banks so that the same slot can be built again.
 fn build(peer: &mut Peer<3>, slot: Slot, parent: &ReplayedBlock, has_child: bool) -> Result<Version, Failure> {
     let first = peer.builder(slot).plain(parent)?;
     let child = has_child.then(|| peer.builder(slot + 1).plain(&first.replayed)).transpose()?;
@@ -205,7 +206,7 @@ fn build(peer: &mut Peer<3>, slot: Slot, parent: &ReplayedBlock, has_child: bool
     Ok(Version { block: first.replayed.block, bank_hash: first.replayed.bank.hash(), shreds })
 }
 
-/// The most leader windows in which a fault is tried, as a client on a busy machine may time out before it arrives.
+/// The most leader windows in which a bad block is tried. A busy node may skip the slot before the block arrives.
 const TRIES_MAX: usize = 5;
-/// How long a block's shreds are resent. It is well within the 800 ms that a leader window's first block may take.
+/// How long a block's shreds are resent: well below the 800 ms that voters wait for a leader window's first block.
 const SEND_FOR: Duration = Duration::from_millis(300);

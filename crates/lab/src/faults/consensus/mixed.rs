@@ -49,7 +49,7 @@ impl MixedCluster {
         Ok(mixed)
     }
 
-    /// Follows the chain until `probe`, which is called at intervals of `every`, returns a value.
+    /// Calls `probe` at intervals of `every` until it returns a value, and replays newly certified blocks meanwhile.
     pub(super) fn until<T>(
         &mut self,
         what: &str,
@@ -103,7 +103,7 @@ impl MixedCluster {
         })
     }
 
-    /// Waits for the first vote of every client in `slot`.
+    /// Waits until each of the three honest nodes has voted in `slot` or the chain has moved on. Returns the votes.
     pub(super) fn first_votes(&mut self, slot: Slot) -> Result<[Option<FirstVote>; 3], Failure> {
         self.until(&format!("the clients vote in slot {slot}"), Duration::ZERO, |peer| {
             // A client that is behind does not vote in a slot that the others have finalized.
@@ -130,6 +130,7 @@ fn certified_blocks(peer: &Peer<3>) -> impl Iterator<Item = Block> {
 pub(super) const AGAVE: usize = 0;
 pub(super) const TANDEM: usize = 1;
 pub(super) const SMALL: usize = 2;
-/// The epoch length. A scenario's first round is in epoch 0, where gossip has duplicate proofs, and its third is not.
+/// The slots per epoch. Gossip carries duplicate-block proofs only in epoch 0, so epochs are short enough that a
+/// scenario's first round tests that epoch and its third round a later one.
 pub(super) const EPOCH_SLOTS: u64 = 128;
 pub(super) const RPC_EVERY: Duration = Duration::from_millis(100);

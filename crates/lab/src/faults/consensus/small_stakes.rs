@@ -1,4 +1,4 @@
-//! A cluster of four Tandem nodes with equal stakes. None has a third, and three are needed for a certificate.
+//! A test cluster of four Tandem nodes with 25 % of the stake each, so an Alpenglow certificate needs three of them.
 
 use {
     super::{
@@ -31,7 +31,7 @@ impl SmallStakes {
         Ok(Self { cluster: spec.prepare()?, agreement: Agreement::default() })
     }
 
-    /// Starts the cluster from its genesis. In odd rounds, not even the first node has the new cluster's marker file.
+    /// Starts all nodes from genesis. Odd rounds first delete the ledger file that tells node 0 the cluster is new.
     pub(super) fn cold_start(&mut self, round: usize) -> Result<Outcome, Failure> {
         let is_marked = round.is_multiple_of(2);
         if !is_marked {
@@ -73,7 +73,7 @@ impl SmallStakes {
         })
     }
 
-    /// Starts all nodes, and returns the time until each finalizes a block after `newest`. It then waits for more.
+    /// Starts all nodes and waits until they vote. Returns the time until all had finalized a slot after `newest`.
     fn start_all(&mut self, newest: Slot) -> Result<Duration, Failure> {
         let started = Instant::now();
         NAMES.into_iter().try_for_each(|name| self.cluster.start(name))?;

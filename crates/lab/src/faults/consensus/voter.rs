@@ -31,8 +31,8 @@ pub(super) fn future_votes(mixed: &mut MixedCluster, _round: usize) -> Result<Ou
     Ok(Outcome { took: started.elapsed(), evidence: format!("votes refused as too far ahead: {refused}") })
 }
 
-/// Makes the Byzantine validator send different votes to different nodes, first on their blocks and then on its own
-/// duplicate blocks. Finally it sends conflicting votes to each node.
+/// Makes the Byzantine validator send different votes to different nodes, first for honest leaders' blocks and then for
+/// its own duplicate blocks. Finally it sends each node votes that conflict with each other.
 pub(super) fn double_votes(mixed: &mut MixedCluster, round: usize) -> Result<Outcome, Failure> {
     wait_for_end_of_ban(mixed)?;
     let winner = [AGAVE, TANDEM][round % 2];
@@ -81,7 +81,7 @@ fn support(peer: &Peer<3>, client: usize, Block { slot, id }: Block) {
     peer.network.send_vote_to(client, Vote::Finalize { slot });
 }
 
-/// Sends `votes` for the current tip until the named metric has grown in every node. Returns the growth as text.
+/// Keeps sending `votes` until every node has counted them in the given metric. Returns each node's count as text.
 fn send_until_counted(
     mixed: &mut MixedCluster,
     (agave_field, tandem_series): (&str, &str),

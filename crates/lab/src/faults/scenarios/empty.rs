@@ -28,10 +28,10 @@ use {
     },
 };
 
-/// How long a node that must not vote is watched. It exceeds every timer that could delay claiming the identity.
+/// How long a test checks that a node does not start voting. It is longer than any delay before a node would.
 const WATCH: Duration = Duration::from_secs(25);
 const MOVES_ON: Duration = Duration::from_secs(5);
-/// The most slots that a node may lag on claiming the identity: eight, plus slack as tips are read at different times.
+/// The most slots that a node may be behind when it starts to vote: its own limit of 8, plus 2 for measuring error.
 const NEAR: u64 = 10;
 
 /// Restarts the primary with an empty ledger and an intact vote store. It must catch up before taking the identity.
@@ -71,13 +71,13 @@ fn skipped_blocks(lab: &Lab, since: u64, until: u64) -> Result<Vec<u64>, Failure
     Ok(blocks.into_iter().filter(|slot| skipped.contains(slot)).collect())
 }
 
-/// Wipes both machines and etcd in a cluster that needs their stake. The last vote is unknown, so neither may vote.
+/// Stops the failover pair, and wipes etcd and the primary's ledger. With its last vote unknown, it must not vote.
 pub fn everything(lab: &mut Lab) -> Result<Round, Failure> {
     lab.end(PRIMARY)?;
     replaced(lab)
 }
 
-/// Wipes both machines and etcd after a crash, and restarts the primary with `--adopt-chain-tower`.
+/// Kills the failover pair, wipes etcd and the primary's ledger, and restarts the primary with `--adopt-chain-tower`.
 pub fn everything_adopting(lab: &mut Lab) -> Result<Round, Failure> {
     lab.cluster.kill(PRIMARY);
     lab.cluster.nodes[PRIMARY].changes.insert("--adopt-chain-tower", None);
@@ -107,10 +107,10 @@ fn replaced(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(Round { ms: started.elapsed().as_secs_f64() * 1e3, ..Round::default() })
 }
 
-/// Returns the newest slot that either machine has signed an Alpenglow vote for.
+/// Returns the newest slot for which the failover pair has signed an Alpenglow vote, to be passed as `--last-vote`.
 ///
-/// After a crash the vote store may also hold a newer vote that was never signed. With that slot as `--last-vote`, the
-/// identity would never vote in it, and a cluster that needs its stake would halt.
+/// It does not ask the vote store, which after a crash may hold a newer vote that was never signed. Given that slot,
+/// the node would never vote in it, and a cluster that needs its stake would halt.
 fn last_signed_vote(lab: &Lab) -> Result<Option<u64>, Failure> {
     let mut newest = None;
     for machine in [PRIMARY, SECONDARY] {
@@ -156,7 +156,8 @@ pub fn deaf(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Pauses the voting node during a takeover, and sends it `set-identity` as it resumes. Its old claim must not count.
+/// Pauses the voting node, lets the standby take over, and sends `set-identity` to the paused node as it resumes. That
+/// node must notice the takeover and exit, instead of answering that it is still ACTIVE.
 pub fn woken_by_set_identity(lab: &mut Lab) -> Result<Round, Failure> {
     let term = lab.cluster.status(PRIMARY)?.term;
     let since = unix_nanos();

@@ -1,4 +1,4 @@
-//! The scenarios in which the vote store loses records, because etcd is wiped or restored from a backup.
+//! The scenarios in which the vote store loses recorded votes, because etcd is wiped or restored from a backup.
 
 use {
     super::store::extend_write_timeout,
@@ -25,13 +25,13 @@ use {
     },
 };
 
-/// A check of the pair after etcd's data was replaced. It gets the slot of the voting node's last vote before that.
+/// Checks the failover pair after etcd's data was replaced. The `Option` is the last slot voted before the change.
 type PairCheck = fn(&mut Lab, Option<u64>) -> Result<Round, Failure>;
 
 /// The number of times that the simulated supervisor restarts the voting node.
 const RESTARTS: u32 = 3;
 const SILENT: Duration = Duration::from_secs(12);
-/// The time in which lockouts of 512 slots expire, with a margin for a busy machine.
+/// The timeout for the lockouts of votes that etcd has lost to expire: 512 slots, plus a margin for a busy machine.
 const LOCKOUTS: Duration = Duration::from_secs(300);
 
 /// Restores etcd from an old backup. Neither machine may vote.
@@ -58,7 +58,7 @@ pub fn restored_backup_restarts(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Restores an old backup, and recovers with `--accept-slot`: first on the machine that takes over, then on the other.
+/// Restores an old etcd backup. Each machine must be able to vote again after `failover recover --accept-slot`.
 pub fn given_up(lab: &mut Lab) -> Result<Round, Failure> {
     from_backup(lab, |lab, last_vote| {
         refuses_to_vote(lab, last_vote)?;
@@ -81,7 +81,7 @@ pub fn given_up(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Waits for the slot that `failover recover` reports as safe, and then accepts the loss of the vote records.
+/// Waits until the lockouts of the votes that etcd lost have expired, then runs `failover recover --accept-slot`.
 fn give_up(lab: &mut Lab, index: usize, tower_stays: bool) -> Result<(), Failure> {
     let mut slot = None;
     until("the lockouts have passed", LOCKOUTS, || {
@@ -148,7 +148,7 @@ pub fn wiped_restart_always(lab: &mut Lab) -> Result<Round, Failure> {
     )
 }
 
-/// Checks that a node that started on replaced etcd data exits with a reason or stands by, and never claims.
+/// Checks that a node started after etcd lost its votes never takes the identity, but exits or stays a standby.
 fn stays_silent(lab: &mut Lab, index: usize) -> Result<(), Failure> {
     let started = Instant::now();
     let mut caught_up_at = None;

@@ -48,7 +48,7 @@ pub fn clock_behind(lab: &mut Lab) -> Result<Round, Failure> {
     skewed(lab, "-10s")
 }
 
-/// Hands over to a secondary with a wrong clock. From an offset of 15 seconds on, peers would ignore it, as in agave.
+/// Hands over to a secondary whose clock is off by `offset`. That must be under 15 s, or gossip ignores the node.
 fn skewed(lab: &mut Lab, offset: &str) -> Result<Round, Failure> {
     lab.end(SECONDARY)?;
     // Only the library is used. The `faketime` program would be the validator's parent, and not take it down on exit.

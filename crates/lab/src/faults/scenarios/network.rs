@@ -26,8 +26,8 @@ use {
 
 /// The `--etcd-write-timeout`, plus time for the process to exit.
 const WRITE_TIMEOUT_AND_END: Duration = Duration::from_secs(10);
-/// How far ahead leader slots may be claimed: four leader windows of advance, the claimed window itself, and one more
-/// for the slot in progress and the age of the node's status.
+/// How many slots beyond its tip a node may have reserved leader slots in etcd. These are six leader windows: it
+/// reserves four ahead, the reserved window is the fifth, and the sixth allows for a slightly stale reading of the tip.
 const CLAIMED_AHEAD_SLOTS: u64 = 6 * 4;
 
 /// Rejects the voting node's packets to etcd. The voting node must exit, and the secondary takes over.
@@ -49,7 +49,8 @@ pub fn etcd_answers_dropped(lab: &mut Lab) -> Result<Round, Failure> {
     replace_owner_without_etcd(lab)
 }
 
-/// Lets the secondary take over from a primary that has just lost etcd, and checks what the primary still sends.
+/// Lets the secondary take over from a primary that is cut off from etcd. After that, the primary may send no votes,
+/// and blocks only for the leader slots that it had reserved in etcd before.
 fn replace_owner_without_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     // The admin socket must answer while the owner waits for the vote store.
     let asked = Instant::now();

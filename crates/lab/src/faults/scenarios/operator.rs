@@ -94,7 +94,7 @@ pub fn two_primaries(lab: &mut Lab) -> Result<Round, Failure> {
     Ok(round)
 }
 
-/// Runs `set-identity` concurrently. Every command must get an answer, and one owner must remain.
+/// Runs `set-identity` on both machines at once. Each command must return, and exactly one machine must then vote.
 pub fn two_takeovers(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let lab_ref = &*lab;

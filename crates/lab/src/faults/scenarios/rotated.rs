@@ -1,5 +1,5 @@
-//! The scenarios in which `vote-update-validator` moves the vote account to a new identity. The vote history carries
-//! over, and the old identity's next write is fenced. Under Alpenglow the change takes effect at an epoch boundary.
+//! The scenarios in which `vote-update-validator` gives the vote account a new identity (under Alpenglow, at an epoch
+//! boundary). The new identity inherits the vote history, and the vote store rejects the old one's writes.
 
 use {
     crate::{
@@ -28,12 +28,12 @@ use {
 };
 
 const NEW: &str = "rotated-identity";
-/// The margin in slots that leaves time to pause a process before the epoch boundary.
+/// How many slots before the new identity's first epoch the scenario continues, so it can pause the old voter in time.
 const BEFORE_SLOTS: u64 = 6;
 /// The balance from which the new identity pays its vote fees.
 const LAMPORTS: u64 = 5_000_000_000;
 
-/// Changes the vote account's identity, and pauses the old voter until the new one votes. The old one must exit.
+/// Changes the vote account's identity, and pauses the primary until the secondary votes. The primary must then exit.
 pub fn asleep(lab: &mut Lab) -> Result<Round, Failure> {
     let new = rotate(lab)?;
     wait_until_due(lab)?;
@@ -51,7 +51,7 @@ pub fn asleep(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, SECONDARY, ms)
 }
 
-/// Changes the vote account's identity. The running node releases the old one once that is rooted or it is asked to.
+/// Changes the vote account's identity while the primary runs. It must exit, and the secondary vote with the new key.
 pub fn awake(lab: &mut Lab) -> Result<Round, Failure> {
     rotate(lab)?;
     wait_until_due(lab)?;
@@ -95,7 +95,7 @@ fn wait_until_due(lab: &mut Lab) -> Result<(), Failure> {
     lab.wait_vote(PRIMARY, CATCH_UP)
 }
 
-/// Retries `set-identity` until the secondary's root shows the new identity. Returns the handover's milliseconds.
+/// Runs `set-identity` with the new key on the secondary until it succeeds. Returns the handover's duration in ms.
 fn take_over(lab: &Lab) -> Result<f64, Failure> {
     let started = Instant::now();
     loop {

@@ -47,13 +47,13 @@ impl Target {
     }
 }
 
-/// The target for a forced handover: the wait for the old voting node's silence, plus a planned handover's time.
+/// The target p50 and p99 in ms for taking over from an unresponsive node, including the wait for it to go silent.
 pub const FORCED: Target = Target::Handover(625, 750, "");
 pub const PLANNED: Target = Target::Handover(25, 150, ", 0 slots missed");
 pub const RESUMES: Target = Target::Resumes;
 pub const SAFE_ONLY: Target = Target::Text("SAFE; takes nothing");
 
-/// How long an owner may need to vote again after a fault of etcd on loopback. It may have to wait for an election.
+/// How long the voting node may take to vote again after an etcd fault. It allows for an etcd leader election.
 pub const RESUME_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +63,6 @@ pub enum Requirement {
     SmallDisk,
     /// A round takes about seven minutes, so the scenario runs only once.
     Minutes,
-    /// Each round needs a cluster so new that the chain does not show the voting node's votes yet.
+    /// Each round needs a freshly started cluster, in whose chain no vote of the failover pair has landed yet.
     NewCluster,
 }

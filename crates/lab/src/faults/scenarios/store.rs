@@ -96,7 +96,8 @@ pub fn no_space(lab: &mut Lab) -> Result<Round, Failure> {
     })
 }
 
-/// Fills etcd past its quota. The voting node's write may cross it, which etcd then applies but reports as failed.
+/// Fills etcd past its storage quota and frees it again. The voting node must keep running, even if its own write is
+/// the one that crosses the quota, which etcd applies but reports as failed.
 pub fn quota_crossed(lab: &mut Lab) -> Result<Round, Failure> {
     extend_write_timeout(lab)?;
     let size = database_bytes(lab)?;
@@ -149,7 +150,7 @@ fn compact(lab: &Lab) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Injects `fault`, and checks that the owner votes again in time without exiting or losing the identity.
+/// Injects an etcd fault, and checks that the voting node votes again in time without exiting or losing the identity.
 fn owner_survives(lab: &mut Lab, fault: impl FnOnce(&mut Lab) -> Result<(), Failure>) -> Result<Round, Failure> {
     let before = lab.cluster.status(PRIMARY)?;
     let since = unix_nanos();
@@ -185,7 +186,7 @@ fn put(lab: &Lab, key: &str, value: &[u8]) -> Result<(), Failure> {
     if ended.success() { Ok(()) } else { Err(Failure::failed(format!("etcdctl put {key} ended with {ended}"))) }
 }
 
-/// Restarts the primary with an expired etcd certificate. It must not claim, and the secondary takes over.
+/// Restarts the primary with an expired etcd certificate. It must not take the identity, and the secondary takes over.
 pub fn certificate_expired(lab: &mut Lab) -> Result<Round, Failure> {
     let pair = &lab.pki.expired;
     let (cert, key) = (pair.cert.display().to_string(), pair.key.display().to_string());
@@ -193,7 +194,7 @@ pub fn certificate_expired(lab: &mut Lab) -> Result<Round, Failure> {
     without_the_store(lab, changes)
 }
 
-/// Restarts the primary with the wrong CA for etcd. It must not claim, and the secondary takes over.
+/// Restarts the primary with the wrong CA for etcd. It must not take the identity, and the secondary takes over.
 pub fn wrong_ca(lab: &mut Lab) -> Result<Round, Failure> {
     let other = Pki::create(&lab.dir.join("other-certs"))?;
     let ca = other.ca.display().to_string();
@@ -213,7 +214,7 @@ fn without_the_store(lab: &mut Lab, changes: [(&'static str, String); 2]) -> Res
     taken_over(lab, since)
 }
 
-/// Deletes the tower or the vote history from etcd while the owner is paused. `--require-tower` must refuse a takeover.
+/// Deletes the tower or vote history from etcd with the voting node paused. `--require-tower` must refuse a takeover.
 pub fn require_tower(lab: &mut Lab) -> Result<Round, Failure> {
     let started = Instant::now();
     lab.cluster.signal(PRIMARY, rustix::process::Signal::STOP);

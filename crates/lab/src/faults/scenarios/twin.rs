@@ -1,4 +1,4 @@
-//! The scenarios with a twin: a process with the same keys and another vote store, so that no fence can stop it (I7).
+//! The scenarios with a twin: a second process with the same keys, which etcd cannot stop as it has its own vote store.
 
 use {
     crate::{
@@ -24,10 +24,10 @@ use {
     tandem_status::NodeStatus,
 };
 
-/// How long a caught-up duplicate node is watched for claiming the identity. No timer delays that beyond 20 s.
+/// How long a test checks that a second node with the same keys does not start voting. It would do so within 20 s.
 const WATCH: Duration = Duration::from_secs(25);
-/// The time for which a voter may be locked out after a twin. Turbine goes to the twin's newer address, so the voter
-/// builds its own fork and votes on it up to the threshold depth of 8. That locks it for 2^8 slots, or about 103 s.
+/// The timeout for a validator to vote again after a second process ran with its keys. Turbine sent that process the
+/// blocks, so the validator may have cast 8 votes on its own fork, and be locked out for 2^8 slots (103 s).
 const LOCKED_OUT: Duration = Duration::from_secs(180);
 /// The advice that a node must log when it detects another process with its identity.
 const REMEDY: &str = "find the other process and stop it";
@@ -52,7 +52,7 @@ pub fn second_etcd(lab: &mut Lab) -> Result<Round, Failure> {
     with_second_etcd(lab, true)
 }
 
-/// Starts a node with the same keys on another etcd without `--adopt-chain-tower`, seconds after the first vote.
+/// Starts a node with the primary's keys on another etcd, before the chain shows the primary's votes. It must not vote.
 pub fn young(lab: &mut Lab) -> Result<Round, Failure> {
     with_second_etcd(lab, false)
 }
@@ -89,7 +89,7 @@ fn with_second_etcd(lab: &mut Lab, insists: bool) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Runs a voter twice, each with its own file store. Neither store can decide between them, so one or both exit.
+/// Runs two processes with one validator's keys and separate vote stores. At least one must detect the other and exit.
 pub fn second_folder(lab: &mut Lab) -> Result<Round, Failure> {
     let since = unix_nanos();
     let twin = lab.cluster.add_twin(VOTER_B, insisting(Vec::new()))?;
@@ -122,7 +122,7 @@ pub fn second_folder(lab: &mut Lab) -> Result<Round, Failure> {
     lab.round(since, PRIMARY, ms)
 }
 
-/// Restarts a node if it has exited, which must have been over a duplicate of its identity. Returns whether it had.
+/// Restarts a node if it has exited, and returns whether it had. Fails unless it exited over a duplicate instance.
 fn start_if_ended(lab: &mut Lab, index: usize) -> Result<bool, Failure> {
     let process = lab.cluster.nodes[index].process.as_mut();
     let ended = process.is_none_or(|process| process.try_wait().is_some());
@@ -138,13 +138,13 @@ fn votes_again(lab: &mut Lab, index: usize) -> Result<(), Failure> {
     lab.wait_vote(index, LOCKED_OUT)
 }
 
-/// Adds `--adopt-chain-tower`, without which a duplicate node distrusts its empty vote store and never takes over.
+/// Adds the flag `--adopt-chain-tower`, so that a node tries to vote even though its vote store is empty.
 fn insisting(mut store: Vec<String>) -> Vec<String> {
     store.push("--adopt-chain-tower".to_owned());
     store
 }
 
-/// Checks that the twin never becomes ACTIVE, until it exits (if `must_end`) or `limit` has passed.
+/// Checks that a second node with the same keys never turns ACTIVE, until it exits (`must_end`) or `limit` passes.
 fn never_active(lab: &mut Lab, twin: usize, limit: Duration, must_end: bool) -> Result<(), Failure> {
     let started = Instant::now();
     loop {
@@ -171,7 +171,7 @@ fn logs_reason(lab: &Lab, index: usize) -> Result<(), Failure> {
     is_logged.then_some(()).ok_or_else(|| Failure::failed(format!("{} does not say what to do", node.name)))
 }
 
-/// Checks that the primary still votes under `term`.
+/// Checks that the primary still votes, and that its ownership term is still `term`, so it never lost the identity.
 fn owner_goes_on(lab: &mut Lab, term: Option<u64>) -> Result<(), Failure> {
     lab.wait_vote(PRIMARY, CATCH_UP)?;
     let after = lab.cluster.status(PRIMARY)?.term;

@@ -31,7 +31,7 @@ use {
 /// How many slots ahead the bogus vote is: far beyond any plausible tip, but within the epochs with known stakes.
 const FAR_SLOTS: u64 = 2_000;
 
-/// Sends a small validator's vote for a far future slot. Both machines must still count as caught up.
+/// Sends a small validator's vote for a far future slot. The failover pair must not conclude that it has fallen behind.
 pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
     let small = SmallVoter { node: lab.key("voter-small-identity")?, account: lab.key("voter-small-vote")?.pubkey() };
     let before = lab.cluster.status(PRIMARY)?;
@@ -66,7 +66,7 @@ pub fn far_vote(lab: &mut Lab) -> Result<Round, Failure> {
     operator::planned(lab)
 }
 
-/// Changes the authorized voter. An owner without the new key must release the identity, and claim once it has it.
+/// Changes the authorized voter. Machines without the new key must give up the identity until they are given that key.
 pub fn rotated(lab: &mut Lab) -> Result<Round, Failure> {
     let new = lab.cluster.keys.join("new-voter.json");
     tandem_identity::write_keypair_file(&Keypair::new(), &new).map_err(Failure::failed)?;

@@ -1,4 +1,4 @@
-//! The RPC port of one peer of a crowd.
+//! The RPC server of a simulated peer, which serves snapshot downloads correctly or with a chosen fault.
 
 use {
     super::Port,
@@ -73,7 +73,7 @@ fn answer(port: Port, mut client: &TcpStream, origin: SocketAddr) -> io::Result<
     })
 }
 
-/// Copies 20 kB a second.
+/// Copies `from` to `to` at only 20 kB a second, to simulate a slow snapshot server.
 fn trickle(mut from: impl Read, mut to: &TcpStream) -> io::Result<()> {
     while io::copy(&mut from.by_ref().take(2_000), &mut to)? > 0 {
         thread::sleep(Duration::from_millis(100));

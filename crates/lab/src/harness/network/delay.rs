@@ -156,7 +156,7 @@ fn create_device(name: &str, kind: libc::c_int) -> Result<File, Failure> {
     Ok(file)
 }
 
-/// Waits until a device is readable, for less than a second. It uses `ppoll` because `poll` counts in milliseconds.
+/// Waits until a TUN device is readable or `limit` (under 1 s) has passed. `ppoll` gives sub-millisecond timeouts.
 fn wait_readable(watched: &mut [libc::pollfd], limit: Duration) {
     let limit = libc::timespec { tv_sec: 0, tv_nsec: limit.subsec_nanos().into() };
     // SAFETY: the pointer and the length describe `watched`, `limit` outlives the call, and the mask may be null.
@@ -165,11 +165,11 @@ fn wait_readable(watched: &mut [libc::pollfd], limit: Duration) {
 
 const RELAY_MAC: [u8; 6] = [2, 0, 0, 0, 1, 0];
 const ETHERTYPE_IPV4: [u8; 2] = [0x08, 0x00];
-/// The MTU of the devices. They have no offloads, so the kernel segments everything to this size.
+/// The largest packet read from a TUN device. It is the MTU, because these devices have no segmentation offload.
 const PACKET_BYTES_MAX: usize = 1500;
 /// The most packets in flight from one host to another. More are dropped, as by a router with a full buffer.
 const PACKETS_IN_FLIGHT_MAX: usize = 20_000;
-/// The most packets that are read from one host before due frames are delivered.
+/// The most packets read from one host in a row, so that a busy host does not hold up packets that are due.
 const READ_BATCH: usize = 64;
 /// How often an idle relay checks whether it was stopped.
 const IDLE_WAIT: Duration = Duration::from_millis(50);
