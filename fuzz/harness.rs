@@ -1,4 +1,4 @@
-//! Connects the binary's `TARGET` to libFuzzer.
+//! The libFuzzer entry point and mutator that all fuzz binaries share. Each binary defines the `TARGET` to fuzz.
 
 use {
     crate::TARGET,

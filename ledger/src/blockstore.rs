@@ -40,7 +40,7 @@ pub struct Blockstore {
     reported: BTreeSet<(Slot, ConflictKind)>,
     /// The open files of recently written slots. Reopening one for each batch would cost more than the write.
     files: BTreeMap<Slot, File>,
-    /// The number of cached data shreds per slot. `code` counts coding shreds, and `Options` limits both.
+    /// The number of data shreds that each slot has cached in memory, to enforce `Options::recent_bytes_max`.
     recent: BTreeMap<Slot, usize>,
     code: BTreeMap<Slot, usize>,
     /// The leader slots that this process has opened with `begin_own_slot`.
@@ -56,7 +56,7 @@ pub struct Blockstore {
 }
 
 impl Blockstore {
-    /// Opens or creates the blockstore in `dir`. It reads all slots from the root on, so an old root makes it slower.
+    /// Opens or creates the blockstore in `dir`. It loads every slot from the root on, so many unrooted slots slow it.
     pub fn open(dir: &Path, options: Options) -> Result<(Blockstore, BlockstoreReader), BlockstoreError> {
         let slots_dir = dir.join("slots");
         fs::create_dir_all(&slots_dir).map_err(BlockstoreError::io("creating", &slots_dir))?;
@@ -122,7 +122,7 @@ impl Blockstore {
     }
 
     /// Marks `slot` as one that this node produces. Fails if the slot has any shred or was begun before, even by an
-    /// earlier process. The mark is not synced, because the vote store already records leader slots durably.
+    /// earlier process. The mark needs no fsync, because the vote store durably records the slots that we have led.
     pub fn begin_own_slot(&mut self, slot: Slot) -> Result<(), BlockstoreError> {
         let root = self.shared.facts().root();
         // The rest of a late block looks like a second block once the root has passed it.
@@ -174,8 +174,8 @@ impl Blockstore {
         self.syncer().sync(self.shared.settled()..)
     }
 
-    /// Accepts shreds above the older `root` again, until `mark_root` passes them, because a power cut or damage may
-    /// have lost some. The metadata of these slots is kept.
+    /// Makes the blockstore accept shreds for the already rooted slots above `root`, so that repair can replace any
+    /// lost to a power cut or disk damage. Their metadata is kept, and `mark_root` ends this slot by slot.
     pub fn replay_from(&mut self, root: Slot) {
         self.shared.unsettle(root);
     }
@@ -302,7 +302,7 @@ impl Blockstore {
         Ok(())
     }
 
-    /// Evicts cached data shreds down to the limit, lowest slots first, because replay reads upwards.
+    /// Shrinks the data shred cache to its limit. The lowest slots go first, because replay is done with them first.
     fn trim_recent(&mut self) {
         let mut total: usize = self.recent.values().sum();
         while total * DATA_PAYLOAD_BYTES > self.options.recent_bytes_max {
@@ -312,7 +312,7 @@ impl Blockstore {
         }
     }
 
-    /// Evicts coding shreds down to the limit, highest slots first, because those have the most time for repair.
+    /// Shrinks the coding shred cache to its limit. The highest slots go first, as they have the most time for repair.
     fn trim_code(&mut self) {
         let mut total: usize = self.code.values().sum();
         while total * CODE_PAYLOAD_BYTES > self.options.code_bytes_max {

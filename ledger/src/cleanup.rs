@@ -1,7 +1,7 @@
-//! Keeps the newest rooted slots, up to a number of data shreds.
+//! Limits the blockstore to a number of data shreds by purging its oldest rooted slots.
 //!
-//! A full ledger has 400,000 files. Measuring and removing them happens on other threads, so that neither a start nor
-//! the shred stage waits for it.
+//! A full ledger has 400,000 slot files. Other threads measure and delete them, so that neither startup nor shred
+//! insertion has to wait.
 
 use {
     crate::{options::Limit, slot_file},
@@ -72,7 +72,7 @@ impl BlockstoreCleanup {
         first
     }
 
-    /// Removes the files of purged slots on another thread. The next start finds any that a kill leaves behind.
+    /// Deletes the files of purged slots on another thread. If the process dies first, the next start deletes the rest.
     pub fn remove_files(&mut self, slots: Vec<Slot>) -> std::io::Result<()> {
         let dir = self.dir.clone();
         let remove = move || {
@@ -96,7 +96,7 @@ const SLACK_PART: u64 = 64;
 /// The most shreds by which the blockstore exceeds its limit before a purge starts, about a hundred full blocks.
 const SLACK_SHREDS_MAX: u64 = 100_000;
 const MEASURED_AT_ONCE_MAX: usize = 1_000;
-/// A ledger that is far over its limit shrinks by this many slots with each root.
+/// The most old slots that the blockstore purges for each new root, even if it is far over its size limit.
 const REMOVED_AT_ONCE_MAX: usize = 1_000;
 
 #[cfg(test)]

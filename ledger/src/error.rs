@@ -27,7 +27,7 @@ pub enum BlockstoreError {
     },
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Producing a block for this slot could make a duplicate block, which is slashable.
+    /// The slot already has or had shreds, so producing a block for it could make a slashable duplicate block.
     #[error("slot {slot} already has {what} in this ledger; another version of our block for it must not be made")]
     OwnSlotTaken { slot: Slot, what: &'static str },
     #[error("it is too late for slot {slot}, because the root has passed it and is at {root}")]

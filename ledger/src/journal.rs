@@ -1,8 +1,8 @@
-//! The journal of slot metadata that does not follow from shreds: roots, dead slots, bank hashes and our own slots.
+//! The blockstore's journal of slot metadata that shreds do not give: roots, dead slots, bank hashes and slots we led.
 //!
 //! It is an append-only file of fixed-size records with checksums. Opening it cuts off a torn last record, and reports
-//! and skips damaged ones. A commit file reveals records that are missing at the end. A sync also compacts the journal
-//! when most of it is obsolete, while the writer continues.
+//! and skips damaged ones. A separate commit file stores its length, so that truncation is detected. A sync also
+//! compacts the journal when most of it is obsolete, while the writer continues.
 
 use {
     crate::{checksum::checksum, error::BlockstoreError},
@@ -121,7 +121,7 @@ impl Facts {
     }
 }
 
-/// Records of the journal that were committed and cannot be read.
+/// A report that fully written records of the blockstore's slot metadata journal are now corrupt or missing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is damaged at byte {at}: {records} records are unreadable or missing", path.display())]
 pub struct JournalDamage {
@@ -131,11 +131,10 @@ pub struct JournalDamage {
     pub records: u64,
 }
 
-/// The result of reading the blockstore's journal file.
 pub struct Contents {
     pub facts: Facts,
     pub damage: Option<JournalDamage>,
-    /// The number of journal records up to the last valid or committed one. The rest is an interrupted write.
+    /// The number of records to keep in the journal file. Any bytes after them are left from an interrupted write.
     records: usize,
 }
 
@@ -195,7 +194,7 @@ impl Journal {
         Ok((Self { path, commit_file, tail, syncing: Mutex::default() }, facts, damage))
     }
 
-    /// Appends a slot metadata record and applies it to `facts`. It survives a kill, and a power cut once synced.
+    /// Appends a slot metadata record and applies it to `facts`. A power cut before the next `sync` may lose it.
     pub fn add(&self, facts: &mut Facts, fact: Fact) -> Result<(), BlockstoreError> {
         let mut tail = self.tail();
         tail.file.as_ref().write_all(&encode(fact)).map_err(BlockstoreError::io("appending to", &self.path))?;
@@ -216,7 +215,7 @@ impl Journal {
         Ok(self.commit_file.set_synced(end_of(records))?)
     }
 
-    /// Rewrites the journal up to `old` without obsolete records. Appends block only while newer records are copied.
+    /// Rewrites the journal without obsolete records. The writer waits only while those added since `old` are copied.
     fn compact(&self, old: &Tail) -> Result<(), BlockstoreError> {
         // The commit file must hold for the old journal and for the shorter new one, whichever a crash leaves.
         self.commit_file.set_synced(end_of(0))?;
@@ -315,7 +314,7 @@ pub const FILE_NAME: &str = "facts";
 const LOG_ID: LogId = *b"ledger facts v1 ";
 /// The size of a record: 4 bytes of CRC, 1 of kind, 8 of slot and 32 of value.
 const RECORD_BYTES: usize = 45;
-/// The number of obsolete records, about 190 KB, that never trigger a compaction.
+/// The journal is compacted once its obsolete records outnumber its live ones by this many (about 190 KB).
 const RECORDS_SPARE: usize = 4096;
 
 #[cfg(test)]

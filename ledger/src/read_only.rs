@@ -39,7 +39,7 @@ impl ReadOnlyBlockstore {
         self.reader.clone()
     }
 
-    /// Returns the damage in the file that holds roots, bank hashes and block times.
+    /// Returns any corruption found in the journal, the file that holds roots, bank hashes and block times.
     pub fn journal_damage(&self) -> Option<&JournalDamage> {
         self.journal_damage.as_ref()
     }

@@ -54,12 +54,12 @@ impl BlockstoreReader {
         self.shared.with(slot, SlotState::progress)?
     }
 
-    /// Returns the block's last UpdateParent marker so far, valid or not. A later shred may still bring one.
+    /// Returns the last UpdateParent marker in the slot's shreds received so far, without checking that it is valid.
     pub fn parent_update(&self, slot: Slot) -> Option<ParentUpdate> {
         self.shared.with(slot, SlotState::parent_update)?
     }
 
-    /// Returns the first rule that the block's UpdateParent markers break. A later shred may still break one.
+    /// Validates the UpdateParent markers in the slot's shreds so far. `Ok` is final only once the slot is complete.
     pub fn check_parent_update(&self, slot: Slot) -> Result<(), UpdateParentError> {
         self.shared.with(slot, SlotState::check_parent_update).unwrap_or(Ok(()))
     }
@@ -150,7 +150,7 @@ impl BlockstoreReader {
         slots.into_iter().filter(|slot| self.has_shreds(*slot))
     }
 
-    /// Returns the children of `slot`. The list may be incomplete below the root.
+    /// Returns the child slots of `slot`. Those below the root may be missing, because old slots load only on demand.
     pub fn next_slots(&self, slot: Slot) -> Vec<Slot> {
         self.shared.children(slot)
     }
@@ -177,7 +177,7 @@ impl BlockstoreReader {
         self.shared.facts().root()
     }
 
-    /// Returns the slot up to which shreds are rejected. It is the root, unless `Blockstore::replay_from` lowered it.
+    /// Returns the highest slot whose shreds are refused as too old: the root, unless `replay_from` has lowered it.
     pub fn settled(&self) -> Slot {
         self.shared.settled()
     }
@@ -217,7 +217,7 @@ impl BlockstoreReader {
         self.shared.facts().block_heights.get(&slot).copied()
     }
 
-    /// Returns the number of corrupt shred records found since opening. More than a few indicate a failing disk.
+    /// Returns how many shreds were found corrupt on disk since opening. More than a few indicate a failing disk.
     pub fn corrupt_records(&self) -> u64 {
         self.shared.corrupt_records()
     }

@@ -11,14 +11,15 @@ pub struct InsertReport {
     /// The number of new data and coding shreds that were accepted, not counting recovered ones.
     pub accepted: usize,
     pub duplicates: usize,
-    /// The number of coding shreds that their FEC set no longer needs.
+    /// The number of coding shreds that were dropped because their FEC set already had enough shreds.
     pub unneeded: usize,
     /// The recovered data and coding shreds, for retransmission. The data shreds are already stored.
     pub recovered: Vec<Shred>,
-    /// The progress of each slot that got new data shreds, ascending.
+    /// For each slot that got new data shreds, in ascending order, how much of its block can now be replayed.
     pub slots: Vec<Progress>,
     pub conflicts: Vec<DuplicateEvidence>,
-    /// The slots with a FEC set that does not chain to its neighbour. It is stored, and replay decides on validity.
+    /// The slots in which a FEC set's chained Merkle root does not match its neighbour. Such shreds are still stored,
+    /// because replay decides whether they make the block invalid.
     pub chain_broken: BTreeSet<Slot>,
     /// Slots that this insert marked dead, each with a FEC set that breaks SIMD-0504.
     pub invalid_sets: BTreeMap<Slot, InvalidFecSet>,
@@ -36,7 +37,7 @@ pub struct Progress {
     pub complete: Option<u32>,
 }
 
-/// Two conflicting shreds that prove a duplicate block. It is reported once per slot, kind and process.
+/// Two conflicting shreds that prove a duplicate block. Until a restart, each slot reports each `ConflictKind` once.
 #[derive(Clone, Debug)]
 #[doc(alias = "PossibleDuplicateShred")]
 pub struct DuplicateEvidence {

@@ -33,7 +33,7 @@ pub(crate) struct Shared {
     /// The children of each slot. It covers the slots from the root on, and older ones that have been loaded.
     children: RwLock<BTreeMap<Slot, BTreeSet<Slot>>>,
     facts: RwLock<Facts>,
-    /// The slot up to which shreds are rejected: the root, or an older one while rooted blocks are replayed again.
+    /// The highest slot whose shreds are refused as too old. It is the root, or lower while old roots are replayed.
     settled: AtomicU64,
     corrupt_records: AtomicU64,
     read_errors: AtomicU64,
@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     cold: Mutex<VecDeque<Slot>>,
 }
 
-/// One slot's state behind its lock. `None` means that it must first be loaded from the slot's file.
+/// The lock around one slot's shred metadata, which is `None` until it is loaded from the slot's file.
 pub(crate) struct Cell {
     state: RwLock<Option<Box<SlotState>>>,
 }
@@ -95,12 +95,12 @@ impl Shared {
         unpoisoned(self.facts.write())
     }
 
-    /// Returns the slot up to which shreds are rejected, which is normally the root.
+    /// Returns the highest slot whose shreds the blockstore refuses as too old, which is normally the root.
     pub fn settled(&self) -> Slot {
         self.settled.load(Ordering::Relaxed)
     }
 
-    /// Raises the slot up to which shreds are rejected, and returns its previous value.
+    /// Makes the blockstore refuse shreds at or below `slot` as too old, and returns the previous such limit.
     pub fn settle(&self, slot: Slot) -> Slot {
         self.settled.fetch_max(slot, Ordering::Relaxed)
     }
@@ -280,7 +280,7 @@ impl Shared {
         self.read_errors.load(Ordering::Relaxed)
     }
 
-    /// Notes that a slot below the root is loaded, and unloads the earliest loaded one beyond `COLD_SLOTS_MAX`.
+    /// Tracks a slot below the root that is in memory. If more than `COLD_SLOTS_MAX` are, it unloads the earliest.
     pub fn note_cold(&self, slot: Slot) {
         if slot >= self.settled() {
             return;
@@ -321,7 +321,8 @@ impl Shared {
     }
 }
 
-/// Ignores lock poisoning. A panic stops the node anyway, and plain assignments leave the guarded data consistent.
+/// Returns a lock's guard even if it is poisoned. That is safe because any panic stops the node, and the guarded data
+/// is changed only by simple assignments, which a panic cannot leave half done.
 fn unpoisoned<G>(result: Result<G, PoisonError<G>>) -> G {
     result.unwrap_or_else(PoisonError::into_inner)
 }

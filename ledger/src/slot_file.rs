@@ -7,8 +7,8 @@
 //! ```
 //! Shreds are written once, read by range and deleted by slot, so plain files need no index or compaction. With 1,000
 //! slots of 128 shreds (`examples/measure.rs`) they were as fast as the key-value store fjall 3.1. They used 3 MB of
-//! memory against 34 when opened, and 40 MB (16 of them our cache) against 143 while writing.
-//! A record that a kill has torn fails its checksum, and counts as missing.
+//! memory once opened (fjall: 34 MB), and 40 MB while writing, including our 16 MB cache (fjall: 143 MB).
+//! A record that a crash left half-written fails its checksum, so its shred counts as missing.
 
 use {
     crate::{checksum::checksum, error::BlockstoreError, source::Source},
@@ -198,7 +198,7 @@ const SLOTS_PER_FOLDER: u64 = 1000;
 const HEADER_BYTES: usize = 64;
 const CRC_BYTES: usize = 4;
 const RECORD_BYTES: usize = CRC_BYTES + 1 + DATA_PAYLOAD_BYTES;
-/// The number of records per read, 77 KB, so that a whole slot need not be in memory.
+/// The number of shreds (77 KB) read from a slot's file at a time, so that a whole slot need not be in memory.
 const RECORDS_PER_READ: u32 = 64;
 
 #[cfg(test)]

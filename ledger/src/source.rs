@@ -20,7 +20,7 @@ impl Source {
         }
     }
 
-    /// Returns the byte that slot files store. It is never zero, because an all-zero record is a hole.
+    /// Returns the byte that records this shred source on disk. It is never zero, as zeros mean a missing shred.
     pub(crate) fn code(self) -> u8 {
         match self {
             Source::Turbine => 1,

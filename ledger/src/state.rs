@@ -22,8 +22,8 @@ pub struct SlotMeta {
     pub consumed: u32,
     pub last_index: Option<u32>,
     pub first_shred_at: UnixMillis,
-    /// Shred ranges of the components that can be read without gaps, from the slot's UpdateParent marker if it has
-    /// one, or else from its beginning.
+    /// The shred index ranges of the block's components (entry batches and markers) before the first missing shred. If
+    /// the block has an UpdateParent marker, the list starts there.
     pub components: Vec<Range<u32>>,
     pub next_slots: Vec<Slot>,
 }
@@ -41,7 +41,7 @@ pub struct ShredForm {
     pub data_shreds: u32,
     /// The first FEC set whose chained Merkle root is not the root of the set before it.
     pub unchained_set: Option<u32>,
-    /// Whether some shred's Merkle proof does not fit a FEC set of 64 shreds.
+    /// Whether some shred's Merkle proof has the wrong length for a FEC set of 32 data and 32 coding shreds.
     pub has_odd_proof: bool,
     pub has_several_parents: bool,
     pub has_header_in_first_shred: bool,
@@ -50,7 +50,7 @@ pub struct ShredForm {
 #[derive(Clone, Debug)]
 pub(crate) struct SlotState {
     pub slot: Slot,
-    /// The parent that the shreds name. `replay_parent` returns the one that the block is executed on.
+    /// The parent slot in the shreds' headers. An UpdateParent marker may override it; see `replay_parent`.
     pub parent: Option<Slot>,
     markers: ParentMarkers,
     has_odd_proof: bool,
@@ -171,7 +171,7 @@ impl SlotState {
         self.markers.update(self.slot, self.parent?, &self.ends)
     }
 
-    /// Returns the first rule that the block's UpdateParent markers break.
+    /// Validates the block's UpdateParent markers, and returns the first violation as the error.
     pub fn check_parent_update(&self) -> Result<(), UpdateParentError> {
         self.parent.map_or(Ok(()), |parent| self.markers.check(self.slot, parent, &self.ends))
     }
@@ -189,13 +189,13 @@ impl SlotState {
         })
     }
 
-    /// Returns the FEC sets of a complete block. A leader may sign coding shreds beyond its end, which are no part of
-    /// it.
+    /// Returns the FEC sets of a complete block, or `None` if it is incomplete. Sets after its last data shred are left
+    /// out, because a leader can sign stray coding shreds there.
     pub fn block_sets(&self) -> Option<impl Iterator<Item = (&u32, &FecSetState)> + Clone> {
         Some(self.sets.range(..=self.last_index.filter(|_| self.is_complete())?))
     }
 
-    /// Returns the parent that the block is executed on.
+    /// Returns the parent slot to replay the block on: its UpdateParent marker's, or else the one in its shreds.
     pub fn replay_parent(&self) -> Option<Slot> {
         self.parent_update().map(|update| update.marker.parent).or(self.parent)
     }
@@ -210,8 +210,8 @@ impl SlotState {
         })
     }
 
-    /// Returns the shred ranges of the components to replay. Those before an UpdateParent marker are left out, but
-    /// their shreds must be there: another marker may be among them.
+    /// Returns the shred ranges of the entry batches and markers to replay, starting at any UpdateParent marker. It
+    /// returns none while an earlier shred is missing, because that shred could hold another such marker.
     pub fn components(&self) -> impl Iterator<Item = Range<u32>> + '_ {
         let mut start = self.parent_update().map_or(0, |update| update.shred_index);
         self.ends.ones(start.min(self.consumed)..self.consumed).map(move |last| {

@@ -1,7 +1,7 @@
-//! Checks the FEC sets of a stored block by the rules of SIMD-0504.
+//! Checks the FEC sets of an already stored block by the rules of SIMD-0504.
 //!
-//! An insert checks each set as it completes, once the node knows that the rules hold for the slot. The result is kept
-//! in memory only, so the sets that were stored before a restart, or before the node knew, are checked here.
+//! Normally each set is checked when its shreds are inserted. This module covers the sets stored before the node knew
+//! that the feature applies to their slot, and those stored before a restart, since results are kept only in memory.
 
 use {
     crate::{reader::BlockstoreReader, report::InvalidFecSet, state::range_of_set},
@@ -20,8 +20,8 @@ pub enum FecCheckError {
 }
 
 impl BlockstoreReader {
-    /// Succeeds only if the slot is complete and each of its FEC sets obeys SIMD-0504. Sets that passed when they were
-    /// inserted are not encoded again.
+    /// Succeeds only if the slot is complete and each of its FEC sets obeys SIMD-0504. The check recomputes the erasure
+    /// coding, so it skips the sets that already passed when they were inserted.
     pub fn check_fec_sets(&self, slot: Slot) -> Result<(), FecCheckError> {
         let unchecked = self.shared.with(slot, |state| {
             let end = state.last_index.filter(|_| state.is_complete())?;

@@ -15,7 +15,7 @@ pub struct BlockstoreSyncer {
 }
 
 impl BlockstoreSyncer {
-    /// Syncs the shreds that these slots have now.
+    /// Flushes the shreds stored so far for these slots to disk, so that they survive a power cut.
     pub fn sync_shreds(&self, slots: impl IntoIterator<Item = Slot>) -> Result<(), BlockstoreError> {
         Ok(sync_files(slots.into_iter().map(|slot| slot_file::path(&self.shared.dir, slot)))?)
     }
@@ -31,7 +31,7 @@ impl BlockstoreSyncer {
         Ok(write_durably(&self.shared.dir.with_file_name(DURABLE_ROOT_FILE), format!("{slot}\n").as_bytes())?)
     }
 
-    /// Returns the root whose accounts are on disk, as `set_durable_root` recorded it. Older versions recorded none.
+    /// Returns the newest root whose accounts are on disk, or `None` if `set_durable_root` never recorded one.
     pub fn durable_root(&self) -> Option<Slot> {
         fs::read_to_string(self.shared.dir.with_file_name(DURABLE_ROOT_FILE)).ok()?.trim().parse().ok()
     }

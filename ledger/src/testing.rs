@@ -1,4 +1,4 @@
-//! Blocks for the tests of this crate.
+//! Builds shredded blocks for the blockstore's tests.
 
 use {
     std::convert::Infallible,
@@ -24,7 +24,7 @@ pub fn slot(slot: Slot, parent: Slot, batches: u32) -> ShredBatch {
     version_of(slot, parent, batches, 0)
 }
 
-/// Shreds a block like `slot` does. Each `flavour` gives a different block for the same slot.
+/// Shreds a complete block of ticks. Each value of `flavour` gives a different (duplicate) block for the same slot.
 pub fn version_of(slot: Slot, parent: Slot, batches: u32, flavour: u8) -> ShredBatch {
     chained(slot, parent, batches, flavour, BlockId(Hash::new_from_array([flavour; 32])))
 }
@@ -43,7 +43,7 @@ pub fn chained(slot: Slot, parent: Slot, batches: u32, flavour: u8, parent_id: B
     all
 }
 
-/// Returns 20 ticks that are unique to this slot, batch and flavour.
+/// Returns 20 tick entries whose hashes differ for each combination of the arguments.
 pub fn entries(slot: Slot, batch: u32, flavour: u8) -> Vec<Entry> {
     let mut start = [flavour; 32];
     start[..8].copy_from_slice(&slot.to_le_bytes());

@@ -351,7 +351,7 @@ fn readers_read_while_the_writer_writes() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
-    /// The blockstore agrees with a plain set of shreds under reordering, loss and duplication, also after a restart.
+    /// For reordered, lost and repeated shreds, the blockstore's content matches a simple model, also after a reopen.
     #[test]
     fn agrees_with_a_model(
         picks in proptest::collection::vec((0usize..3, 0usize..128), 1..400),

@@ -1,5 +1,5 @@
-//! Finds a block's UpdateParent marker (SIMD-0337) as its shreds arrive, in any order, and checks the rules that the
-//! shreds alone decide. Replay checks the rest: the feature gate, the root, and the new parent's block id.
+//! Finds a block's UpdateParent marker (SIMD-0337) as its shreds arrive in any order, and runs the checks that need
+//! only shreds. Replay does the checks that need the feature gate, the root slot or the new parent's block id.
 
 use {
     crate::{bits::Bits, state::SET},
@@ -15,7 +15,7 @@ pub struct ParentUpdate {
     pub marker: UpdateParent,
     /// The index of the data shred that holds the UpdateParent marker. It is the first of a FEC set.
     pub shred_index: u32,
-    /// The parent that the block began on. All of the block's shreds name it, also those after the marker.
+    /// The block's parent before the UpdateParent marker. Shred headers keep naming it, even after the marker.
     pub old_parent: Slot,
 }
 
@@ -38,8 +38,8 @@ pub enum UpdateParentError {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ParentMarkers {
     header: Option<Header>,
-    /// The shreds that begin a FEC set with the bytes of a marker, by index. One counts only if the shred before it
-    /// ends a component: otherwise these bytes are in the middle of a transaction, and anybody can put them there.
+    /// Possible UpdateParent markers at the start of a FEC set, by shred index. One is real only if the previous shred
+    /// has the data-complete flag. Otherwise its bytes are part of a transaction, where any user can put them.
     candidates: BTreeMap<u32, UpdateParent>,
 }
 
@@ -65,8 +65,8 @@ impl ParentMarkers {
         self.header.is_some()
     }
 
-    /// Returns the slot's last change of parent, valid or not, as far as the shreds so far show it. `component_ends`
-    /// has the shreds with the data-complete flag.
+    /// Returns the last UpdateParent marker received for the slot, if it names an earlier slot as the parent. It is not
+    /// validated further. `component_ends` has the indices of the shreds with the data-complete flag.
     pub fn update(&self, slot: Slot, old_parent: Slot, component_ends: &Bits) -> Option<ParentUpdate> {
         let (shred_index, marker) = self.markers(component_ends).last().filter(|(_, marker)| marker.parent < slot)?;
         Some(ParentUpdate { marker, shred_index, old_parent })
@@ -77,7 +77,7 @@ impl ParentMarkers {
         candidates.filter(|(index, _)| component_ends.contains(index - 1))
     }
 
-    /// Returns the first rule that the slot's UpdateParent markers break.
+    /// Validates the slot's UpdateParent markers, and returns the first violation as the error.
     pub fn check(&self, slot: Slot, old_parent: Slot, component_ends: &Bits) -> Result<(), UpdateParentError> {
         let mut markers = self.markers(component_ends);
         let Some((_, marker)) = markers.next() else { return Ok(()) };

@@ -17,7 +17,7 @@ use {
 const DIR: &str = "TANDEM_LEDGER_KILL_DIR";
 const NOW: UnixMillis = UnixMillis(5);
 
-/// Writes blocks and prints each one that the ledger has confirmed, until the process is killed.
+/// Runs as the child process that the test kills. It stores blocks, and prints each slot whose write has returned.
 #[test]
 #[ignore = "this is the child process of killed_again_and_again"]
 fn child() {

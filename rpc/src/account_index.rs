@@ -1,11 +1,12 @@
-//! Refuses requests for the keys that the operator has left out of `--account-index`.
+//! Refuses RPC queries for programs, mints or token owners that the operator has excluded from `--account-index`.
 
 use {
     crate::error::{Reply, excluded},
     tandem_accounts::{AccountIndex, IndexKey},
 };
 
-/// Fails if a key is excluded from its secondary index. As in agave, the first indexed kind in `asked` decides.
+/// Fails if an RPC query needs a key that the operator has excluded from the secondary indexes. As in agave, only the
+/// first key in `asked` whose kind of index (program, mint or owner) is enabled is checked.
 pub(crate) fn check_indexed(index: &AccountIndex, asked: impl IntoIterator<Item = IndexKey>) -> Reply<()> {
     match asked.into_iter().find(|(by, _)| index.by.contains(by)) {
         Some((_, key)) if !index.keys.contains(&key) => Err(excluded(&key)),

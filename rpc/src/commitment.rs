@@ -46,7 +46,7 @@ impl<'a> Commitment<'a> {
     }
 }
 
-/// Returns the index in `Stakes` at which this voter counts for `slot`.
+/// Returns the commitment array index for this voter's stake on `slot`: its confirmations less one, or 31 if rooted.
 fn depth(state: &VoteState, slot: Slot) -> Option<usize> {
     if state.root.is_some_and(|root| slot <= root) {
         return Some(CONFIRMATIONS_MAX);

@@ -5,9 +5,9 @@
 //!
 //! 1. A connection that has sent no request in time.
 //! 2. A connection that has long been idle. One that trickles a request without finishing it counts as idle.
-//! 3. The idlest connection of the address with the most, if the new one's address has at least two fewer.
+//! 3. The idlest connection of the IP address with the most connections, if the new client has at least two fewer.
 //!
-//! Otherwise the new connection is refused. A connection stays in the table until its socket is closed.
+//! Otherwise the new connection is refused. An evicted connection is tracked until its socket is closed.
 
 use {
     futures_util::task::AtomicWaker,
@@ -39,10 +39,10 @@ struct Table {
     max: usize,
     next: u64,
     open: BTreeMap<u64, Arc<Activity>>,
-    /// The number of connections that are not being evicted, by address. No count is 0.
+    /// The number of connections from each client address, except those being evicted. Zero counts are removed.
     staying: HashMap<IpAddr, usize>,
     staying_count: usize,
-    /// The earliest time at which a connection can be evicted as idle. Until then, new connections skip the search.
+    /// No connection can be evicted as idle before this time, so until then the search for an idle one is skipped.
     nobody_quiet_before: Millis,
 }
 
@@ -210,7 +210,7 @@ impl<S> Drop for AdmittedStream<S> {
     }
 }
 
-/// Returns the address by which connections are counted. For IPv6 it is the /64 prefix, which one client controls.
+/// Returns the address under which a client's connections count. For IPv6 it is the /64, as one client has it all.
 fn client_prefix(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
@@ -264,11 +264,11 @@ const SECOND: Millis = 1_000;
 const NEVER: Millis = Millis::MAX;
 /// The time after which a new connection that has sent nothing can be evicted.
 const FIRST_REQUEST_WITHIN: Millis = SECOND;
-/// The divisor of the connection limit that gives the most evicted connections that may still be open.
+/// New connections are refused while evicted ones that are still open exceed the connection limit divided by this.
 const LEAVING_SHARE: usize = 8;
-/// The idle time after which a connection can be evicted. It allows for account scans, which take seconds.
+/// The idle time after which an RPC connection can be evicted. It outlasts a client's wait for an account scan.
 const QUIET_MIN: Millis = 10 * SECOND;
-/// The time from a request's first byte after which the connection counts as idle, unless a response has begun.
+/// How long a request without a response keeps its connection from counting as idle, measured from its first byte.
 const ANSWER_TIME_MAX: Millis = 30 * SECOND;
 
 #[cfg(test)]

@@ -58,7 +58,8 @@ pub enum SubmitError {
 pub struct Submission {
     pub bytes: Vec<u8>,
     pub signature: Signature,
-    /// The message hash, which identifies duplicates. An unverified signature could be copied from another transaction.
+    /// The key for detecting duplicate submissions. The signature cannot serve for that, because it may be unverified
+    /// and so could be copied from someone else's transaction.
     pub message_hash: Hash,
     pub last_valid_block_height: u64,
     /// The request's `maxRetries`: the most times that the transaction is resent until it lands.
@@ -99,7 +100,7 @@ pub struct Context {
     /// Returns the highest slot for which the blockstore has a shred.
     pub highest_shred: Box<dyn Fn() -> Slot + Send + Sync>,
     pub health: Arc<dyn Fn() -> Health + Send + Sync>,
-    /// Returns the word for `GET /verdict`, and whether the health verdict is red.
+    /// Returns the validator's overall health as one word for `GET /verdict`, and whether a health check has failed.
     pub verdict: Arc<dyn Fn() -> (&'static str, bool) + Send + Sync>,
     /// Returns whether RPC clients should use this machine of the failover pair.
     pub is_serving: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -118,7 +119,7 @@ pub struct Context {
     pub faucet: Option<Keypair>,
 }
 
-/// A bank with a pin that keeps its versions of the accounts readable after later roots.
+/// A bank with a guard that keeps its account values readable during an RPC call, even if the root moves past it.
 #[derive(Clone)]
 pub struct PinnedBank {
     bank: Arc<Bank>,
@@ -185,7 +186,7 @@ impl Context {
         found.filter(|found| found.slot <= tip.slot())
     }
 
-    /// Returns agave's error if transaction history is disabled. Callers still serve what they find in memory.
+    /// Fails with agave's error if transaction history is disabled. Recent data that is in memory is served regardless.
     pub fn check_history(&self) -> Reply<()> {
         if self.transaction_history { Ok(()) } else { Err(no_transaction_history()) }
     }

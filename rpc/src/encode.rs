@@ -57,7 +57,7 @@ pub fn transaction(record: &TransactionRecord) -> VersionedTransactionWithStatus
     VersionedTransactionWithStatusMeta { transaction, meta }
 }
 
-/// Returns the addresses from lookup tables. The record has them after the static keys, the writable ones first.
+/// Returns the addresses that a transaction loaded from lookup tables, which `record` lists after its static keys.
 fn loaded_addresses(
     record: &TransactionRecord,
     VersionedTransaction { message, .. }: &VersionedTransaction,

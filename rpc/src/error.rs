@@ -42,7 +42,7 @@ pub fn internal(reason: impl fmt::Display) -> Error {
     plain(INTERNAL, reason)
 }
 
-/// Returns the result of `read`, or an error in the rare case that the account state of its slot was dropped meanwhile.
+/// Runs `read`, but returns an RPC error if the accounts database dropped the slot that it was reading meanwhile.
 pub fn consistent_read<T>(read: impl FnOnce() -> Reply<T>) -> Reply<T> {
     let lost = || Err(internal("the node no longer has the accounts of this request's slot; try again"));
     tandem_accounts::read_one_slot(read).unwrap_or_else(lost)

@@ -1,5 +1,5 @@
-//! A fast path for JSON-RPC requests that arrive in one read, as nearly all do. For these, hyper costs more than the
-//! method, so only its parser is used. At the first other request, the connection goes to hyper with its unread bytes.
+//! Serves JSON-RPC requests that arrive in one socket read, as nearly all do, without the hyper HTTP server, whose
+//! overhead exceeds the cost of the RPC method. Any other request hands the connection and its unread bytes to hyper.
 
 use {
     crate::{
@@ -26,7 +26,8 @@ use {
     },
 };
 
-/// Serves requests on the fast path. Returns the stream at the first that needs hyper, or `None` once it is closed.
+/// Serves a connection's simple JSON-RPC requests without the hyper HTTP server. Returns the stream as soon as a
+/// request needs hyper, or `None` when the connection closes.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     mut stream: S,
     handler: &HttpHandler,
@@ -206,8 +207,8 @@ thread_local! {
     static DATE: RefCell<Date> = RefCell::default();
 }
 
-/// The headers that rule out the fast path, because they affect framing, CORS or the connection (hyper 1:
-/// proto/h1/role.rs, Server::parse). The content length and type do so when they are repeated.
+/// The HTTP headers that send a request to hyper instead of the fast path, as they affect framing, CORS or the
+/// connection (hyper 1: proto/h1/role.rs, Server::parse). One `content-length` and one `content-type` are allowed.
 const SLOW_PATH_HEADERS: [&str; 7] =
     ["connection", "transfer-encoding", "content-length", "content-type", "expect", "upgrade", "origin"];
 /// The largest request on the fast path. Larger ones go to hyper's handler, which applies the configured limit.

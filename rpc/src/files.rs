@@ -129,8 +129,8 @@ enum Part {
     Nothing,
 }
 
-/// Parses the `Range` header. Malformed and multiple ranges are ignored (RFC 9110, 14.2). So is a range with
-/// `If-Range`: the files never change, but we send no ETag or date that it could match.
+/// Returns the part of a file that the `Range` header asks for. Malformed or multiple ranges give the whole file (RFC
+/// 9110, 14.2), and so does `If-Range`, because we send no ETag or date that it could match.
 fn part(headers: &HeaderMap, size: u64) -> Part {
     let range = headers.get(header::RANGE).filter(|_| !headers.contains_key(header::IF_RANGE));
     let range = range.and_then(|range| range.to_str().ok()?.strip_prefix("bytes=")?.split_once('-'));

@@ -32,7 +32,7 @@ pub struct HttpHandler {
     operator: Option<Arc<OperatorAccess>>,
 }
 
-/// The full RPC API that a server with the minimal API offers under a secret path, for commands such as `doctor`.
+/// A secret URL path at which commands such as `doctor` get all RPC methods, even without `--full-rpc-api`.
 struct OperatorAccess {
     path: String,
     handler: HttpHandler,
@@ -139,7 +139,7 @@ impl HttpHandler {
         response
     }
 
-    /// Returns the next part of the response to `calls`. The last one ends with a line break.
+    /// Runs the next JSON-RPC `calls` of a request and returns their response text. The final part ends in a newline.
     pub async fn next_part(&self, calls: &mut Calls) -> ResponseText {
         let mut part = calls.next_part(&mut &*self.methods).await;
         if calls.is_done() && calls.has_answered() {
@@ -156,7 +156,7 @@ pub fn serving_page(uri: &hyper::Uri, is_serving: &dyn Fn() -> bool) -> Option<(
         .then(|| if is_serving() { (StatusCode::OK, "ok") } else { (StatusCode::SERVICE_UNAVAILABLE, "not serving") })
 }
 
-/// Returns whether a content type is JSON. Requiring it makes browsers send a CORS preflight.
+/// Returns whether a `Content-Type` is JSON. RPC calls need that, so a web page cannot send one without CORS checks.
 pub fn is_json(kind: &[u8]) -> bool {
     ["application/json", JSON, "application/json;charset=utf-8"]
         .iter()
@@ -184,7 +184,7 @@ fn written(status: StatusCode, kind: &'static str, text: impl Into<HttpBody>) ->
 pub const JSON: &str = "application/json; charset=utf-8";
 /// The content type of `/metrics`. With any other, Prometheus assumes its older format and rejects the whole page.
 pub const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-/// The error texts of jsonrpc-http-server 18 (response.rs), which agave uses.
+/// The error for a wrong content type. It and the next two texts match agave's (jsonrpc-http-server 18, response.rs).
 const NOT_JSON: &str = "Supplied content type is not allowed. Content-Type: application/json is required\n";
 const NOT_POSTED: &str = "Used HTTP Method is not allowed. POST or OPTIONS is required\n";
 const TOO_LONG: &str = "request body size exceeds allowed maximum";

@@ -1,6 +1,6 @@
 //! The limits of JSON-RPC that an operator can raise.
 
-/// The JSON-RPC limits. The defaults are also the minimums, because requests within them have always been served.
+/// The JSON-RPC limits. Operators can raise but not lower them, so requests that earlier versions served still work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// The most addresses in one `getMultipleAccounts` call.

@@ -37,7 +37,7 @@ pub enum Work<T> {
 type DeferredWork<T> = dyn FnOnce(&Context) -> Reply<T> + Send;
 
 impl<T> Work<T> {
-    /// Calls `run` inline if it encodes only a few kilobytes, and otherwise defers it to a blocking thread.
+    /// Calls `run` at once if `bytes`, the size of the data to encode, is small, and otherwise on a blocking thread.
     pub fn of(bytes: usize, context: &Context, run: impl FnOnce(&Context) -> Reply<T> + Send + 'static) -> Reply<Self> {
         if bytes <= QUICK_BYTES_MAX { run(context).map(Self::Done) } else { Ok(Self::Long(Box::new(run))) }
     }
@@ -68,7 +68,7 @@ impl MethodTable {
         self.add(name, run, false);
     }
 
-    /// Adds a method that runs on a blocking thread, because it reads the disk, executes or encodes much.
+    /// Adds an RPC method that runs on a blocking thread, as it reads the disk, simulates, or encodes much data.
     pub fn slow<T: Serialize + 'static>(
         &mut self,
         name: &'static str,
@@ -170,5 +170,5 @@ const MINIMAL_METHODS: [&str; 12] = [
     "getVoteAccounts",
 ];
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
-/// The most account data that is encoded inline. It takes microseconds, which is less than a switch of threads.
+/// The most account data that an RPC call encodes on the async runtime. Up to this size, a thread switch costs more.
 const QUICK_BYTES_MAX: usize = 16 << 10;

@@ -87,7 +87,7 @@ pub fn bank_of(context: &Context, config: Option<RpcContextConfig>) -> Reply<Pin
     bank(context, config.commitment, config.min_context_slot)
 }
 
-/// The `apiVersion` of responses. The default would be the version of the crate that defines the type.
+/// The `apiVersion` in RPC responses: the agave release that we follow, rather than the linked crate's own version.
 static API_VERSION: LazyLock<RpcApiVersion> =
     LazyLock::new(|| serde_json::from_value(AGAVE_RELEASE.into()).expect("invariant: a release has three numbers"));
 
@@ -106,8 +106,8 @@ pub fn at_least_confirmed(commitment: Option<CommitmentConfig>) -> Reply<Commitm
     }
 }
 
-/// Refuses base58 for clients that accept the longer version 1 transactions (rpc.rs:
-/// validate_max_supported_transaction_version_for_encoding).
+/// Rejects the base58 encoding if the request's `maxSupportedTransactionVersion` is 1 or more, because such
+/// transactions can be too long for it (rpc.rs: validate_max_supported_transaction_version_for_encoding).
 pub fn check_encoding(encoding: UiTransactionEncoding, version_max: Option<u8>) -> Reply<()> {
     let is_base58 = matches!(encoding, UiTransactionEncoding::Binary | UiTransactionEncoding::Base58);
     if is_base58 && version_max.is_some_and(|version| version >= 1) {

@@ -1,5 +1,5 @@
-//! Parses JSON-RPC 2.0 requests and writes their responses as agave does. Its jsonrpc-core 18 (io.rs, types/request.rs)
-//! tries the forms in order, which decides between call and notification, and which errors have a null id.
+//! Parses JSON-RPC 2.0 requests and writes their responses. It matches agave's jsonrpc-core 18 (io.rs,
+//! types/request.rs) in which requests count as notifications, and in which error responses have a null id.
 
 use {
     crate::{
@@ -59,7 +59,7 @@ impl Calls {
         self.left.len() == 0
     }
 
-    /// Returns whether there is a response so far. Notifications get none.
+    /// Returns whether any call of the request has produced a response yet. JSON-RPC notifications (no `id`) never do.
     pub fn has_answered(&self) -> bool {
         self.has_answered
     }
@@ -197,7 +197,7 @@ impl TryFrom<Value> for Id {
     }
 }
 
-/// The parameters of a JSON-RPC call. Clients see the variants' names in errors.
+/// The parameters of a JSON-RPC call. Do not rename the variants, because their names appear in errors sent to clients.
 #[derive(Clone, Default, Debug, Deserialize)]
 #[serde(try_from = "Value")]
 pub enum Params {
@@ -258,7 +258,7 @@ mod tests {
         }
     }
 
-    /// The expected responses were recorded from agave-validator.
+    /// Malformed JSON-RPC requests get the same error responses as were recorded from agave-validator.
     #[test]
     fn what_is_no_call_gets_the_error_clients_know() {
         let invalid = |id| refused(-32600, "Invalid request", id);

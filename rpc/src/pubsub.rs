@@ -129,7 +129,7 @@ impl RpcSubscriptions {
         listeners
     }
 
-    /// Disconnects a channel's subscribers after a missed notification, because a silent gap would be worse.
+    /// Disconnects all clients of a subscription that has lost a notification, so that they notice the loss.
     fn disconnect(&self, channel: &Arc<Channel>) {
         self.end(channel).iter().for_each(Connection::cut_off);
     }
@@ -139,7 +139,7 @@ impl RpcSubscriptions {
         self.send(channel, results, &listeners, false);
     }
 
-    /// Sends the only result of a subscription, and ends it. Clients count on that and do not unsubscribe.
+    /// Sends the result of a one-shot subscription, such as `signatureSubscribe`, and ends it, as clients expect.
     fn publish_last(&self, channel: &Arc<Channel>, result: impl Serialize) {
         self.send(channel, [result], &self.end(channel), true);
     }
@@ -157,7 +157,7 @@ impl RpcSubscriptions {
         }
     }
 
-    /// Notifies a channel's subscribers from all runtime threads, because thousands may subscribe to slots.
+    /// Sends a notification to a subscription's clients on several threads, as `slotSubscribe` may have thousands.
     async fn publish_in_parallel(&self, channel: &Channel, result: impl Serialize) {
         let Some(batch) = self.encode(channel, &mut [result].into_iter(), false) else { return };
         let listeners = lock(&channel.listeners).clone();
@@ -170,7 +170,7 @@ impl RpcSubscriptions {
         rounds.collect::<JoinSet<()>>().join_all().await;
     }
 
-    /// Encodes as many results as go out in one write, as WebSocket frames. Returns `None` if there are no more.
+    /// Encodes the next `results` as WebSocket notifications, up to about `WRITE_BYTES`. Returns `None` if none remain.
     fn encode<T: Serialize>(
         &self,
         channel: &Channel,
@@ -223,7 +223,8 @@ struct Params<T> {
     subscription: u64,
 }
 
-/// The latest encoded notifications. Connections queue only weak references, so one byte limit covers all queues.
+/// The owner of recently encoded WebSocket notifications, which drops the oldest at a byte limit. Connections queue
+/// only weak references to them, so this one limit bounds the memory that all slow clients can hold.
 #[derive(Default)]
 struct RecentNotifications {
     writes: VecDeque<Arc<Bytes>>,
@@ -246,7 +247,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// About this many bytes of notifications are written at once.
 const WRITE_BYTES: usize = 64 * 1024;
-/// The connections that one task notifies. This is half of tokio's cooperative budget for a task.
+/// The WebSockets that one task writes a notification to. It is half of the I/O calls that tokio allows per poll.
 const CONNECTIONS_PER_TASK: usize = 64;
 /// A connection may have this many subscriptions even if others have used up the node's limit.
 const SUBSCRIPTIONS_RESERVED: usize = 1_024;

@@ -26,8 +26,8 @@ impl ResponseMemory {
         Self { room_for_large: room.clone(), room }
     }
 
-    /// Charges the excess of large responses to the budget `other`. One call may ask for more than this whole budget,
-    /// and must neither fail for that nor keep ordinary calls from being answered.
+    /// Charges the part of each response beyond `LARGE_BYTES` to the memory budget `other`. A response larger than this
+    /// whole budget can then succeed, and leaves room here for ordinary responses.
     pub fn with_overflow(self, other: &Self) -> Self {
         Self { room_for_large: other.room.clone(), ..self }
     }
@@ -127,7 +127,8 @@ impl AsRef<[u8]> for Piece {
 
 pub const PIECE_BYTES: usize = 64 << 10;
 const LARGE_BYTES: usize = 32 << 20;
-/// A response that begins with less free memory than this may take only 1 MiB of it.
+/// While less than this is free of the memory budget for responses, a new RPC response is refused once it exceeds 1
+/// MiB. This avoids encoding large responses that would probably not fit.
 const SCARCE_BYTES: usize = 32 << 20;
 const SCARCE_PIECES_MAX: usize = (1 << 20) / PIECE_BYTES;
 const FULL: &str = "the node's memory for responses is full; ask for less at a time, or try again later";

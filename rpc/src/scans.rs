@@ -119,7 +119,7 @@ impl Scan<'_> {
         if self.is_abandoned.load(Relaxed) { Err(internal("the client has disconnected")) } else { Ok(()) }
     }
 
-    /// Returns what `select` keeps of the selected accounts, or an error if that exceeds the memory limit.
+    /// Collects the accounts in `selection` that `select` returns, possibly sliced. Fails above the scan memory limit.
     pub fn collect(
         &self,
         bank: &Bank,
@@ -159,8 +159,8 @@ impl Drop for Scan<'_> {
 
 const ACCOUNT_OVERHEAD_BYTES: usize = 128;
 const FEW_CANDIDATES: usize = 1_000;
-/// The smallest memory budget for large responses. `getMultipleAccounts` may ask for 100 accounts of 10 MiB, which take
-/// 1,334 MiB in base64. Scan results take up to three times their size as JSON.
+/// The smallest memory budget for large RPC responses. It fits the largest `getMultipleAccounts` response: 100 accounts
+/// of 10 MiB, or 1,334 MiB in base64. The budget grows to three times the scan limit, as JSON can triple scan results.
 const LARGE_RESPONSE_BYTES_MIN: usize = 1_400 << 20;
 
 #[cfg(test)]

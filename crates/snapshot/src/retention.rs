@@ -15,7 +15,7 @@ use {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     pub full_max: NonZeroUsize,
-    /// The incremental archives to keep for the newest full one. Each older full archive keeps only its newest.
+    /// How many incremental archives to keep on top of the newest full archive. Older full archives keep one each.
     pub incremental_max: NonZeroUsize,
 }
 

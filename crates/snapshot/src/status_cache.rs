@@ -108,7 +108,7 @@ fn invalid(what: String) -> io::Error {
 
 /// The most roots in a status cache (status_cache.rs: `MAX_ROOT_ENTRIES`).
 const SLOTS_MAX: u64 = 300;
-/// The limit on a slot's key counts. A full block has fewer than 100,000 transactions, each with two keys.
+/// The most status cache keys accepted per slot. A full block has under 100,000 transactions, with two keys each.
 const KEYS_MAX: u64 = 2_000_000;
 const TEXT_BYTES_MAX: u64 = 1 << 16;
 /// The highest offset at which a 20-byte key slice fits in a 32-byte hash.

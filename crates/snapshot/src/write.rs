@@ -44,7 +44,7 @@ pub struct ArchiveInfo {
 pub enum WriteError {
     #[error("cannot write {}{}", path.display(), disk_remedy(source))]
     Write { path: PathBuf, source: io::Error },
-    /// The node's own accounts store failed, which is more serious than a missing snapshot.
+    /// Reading the node's accounts database failed, so the fault affects more than this snapshot.
     #[error("the accounts of a snapshot cannot be read")]
     Accounts(#[from] StoreError),
     #[error("the writing of a snapshot was stopped")]

@@ -1,8 +1,8 @@
-//! Writes the account files of an archive on all cores.
+//! Writes the account files of a snapshot archive on all cores.
 //!
-//! Agave wants one file for a slot, and takes an account's record from the highest slot. Beyond that it does not matter
-//! which slot wrote an account. So the files get slots from the snapshot's own downwards, and nothing is sorted. With
-//! zstd, each file is a frame of its own, which its thread compresses before it takes the lock on the archive.
+//! agave allows one file per slot and loads each account from the highest slot that has it, but does not need the slot
+//! that really wrote the account. So accounts stay unsorted, and files are numbered downwards from the snapshot's slot.
+//! With zstd, each file is its own frame, so that a thread can compress it before locking the archive.
 
 use {
     crate::{
@@ -31,7 +31,7 @@ use {
 pub(crate) struct AccountFiles<'a> {
     compression: Compression,
     archive: Mutex<Archive<'a>>,
-    /// The slots that no account file is named after yet. The last one left is reserved for all remaining accounts.
+    /// The slot numbers still available as names of account files. One is kept back for the final file.
     free_slots: Mutex<RangeInclusive<Slot>>,
     /// The snapshot's slot. An account file's id is its own slot's distance from this one.
     snapshot_slot: Slot,
@@ -41,7 +41,7 @@ pub(crate) struct AccountFiles<'a> {
 
 struct Archive<'a> {
     out: &'a mut (dyn Write + Send),
-    /// A temporary file for the accounts that remain when only one slot is unused. It becomes the last account file.
+    /// A temporary file that collects accounts once the slot numbers for naming account files have run out.
     overflow: File,
     overflow_bytes: u64,
 }
@@ -71,7 +71,8 @@ impl<'a> AccountFiles<'a> {
         }
     }
 
-    /// Writes deleted accounts into the lowest slot, so that a live version always wins. Call it before other writes.
+    /// Writes deleted accounts into the account file with the lowest slot, so that an account that was created again
+    /// overrides its deletion on loading. Call it before other writes.
     pub(crate) fn write_deletions(&self, keys: &[Pubkey]) -> io::Result<()> {
         let mut records = Records::new();
         keys.iter().for_each(|key| records.add(key, &AccountSharedData::default()));

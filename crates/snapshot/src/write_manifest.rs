@@ -70,7 +70,8 @@ fn write_blockhashes(out: &mut impl Write, bank: &Bank) -> io::Result<()> {
     put(out, &BLOCKHASH_AGE_MAX)
 }
 
-/// Writes `SerializableAccountsDb` without a file list, like agave 4.4.0. agave 4.2.2 takes the sizes from the archive.
+/// Writes the manifest's `SerializableAccountsDb` without a list of account files, like agave 4.4.0. agave 4.2.2 can
+/// load that too, because it takes the file sizes from the tar archive.
 fn write_accounts(out: &mut impl Write, slot: Slot) -> io::Result<()> {
     put(out, &(0u64, UNUSED, slot))?;
     out.write_all(&[0; UNUSED_BANK_HASH_INFO_BYTES])?;

@@ -71,7 +71,7 @@ fn a_cluster_that_went_over_to_alpenglow_goes_on_by_it() {
     assert_eq!(loaded.bank.alpenglow_certificate().unwrap().slot, 5255);
 }
 
-/// agave 4.5 no longer reads the manifest's delegations, so they may be stale. The stake accounts are used instead.
+/// Loading takes delegations from the stake accounts, as agave 4.5 does, because the manifest's copy may be stale.
 #[test]
 fn what_a_snapshot_says_of_stakes_decides_nothing() {
     let folder = tempfile::tempdir().unwrap();
@@ -95,8 +95,8 @@ fn progress_ends_at_the_whole() {
     assert!(last.bytes > last.bytes_total / 2, "{last:?}");
 }
 
-/// Every truncated archive is rejected. A changed byte is either rejected, or no hash covers it (a write version, a tar
-/// timestamp, the transaction count) and the same bank results. Nothing panics.
+/// Loading rejects every truncated snapshot and never panics. One with a changed byte is rejected too, or gives the
+/// same bank if no hash covers that byte (a write version, a tar timestamp, the transaction count).
 #[test]
 fn a_damaged_archive_gives_no_other_bank() {
     let folder = tempfile::tempdir().unwrap();
@@ -122,7 +122,7 @@ fn a_damaged_archive_gives_no_other_bank() {
 }
 const CHANGED_BYTES: usize = 50;
 
-/// Agave writes a new zstd frame every 32 MiB; until 4.2 it could also write lz4.
+/// Archives load with several zstd frames (agave starts one every 32 MiB) and with lz4 (written until agave 4.2).
 #[test]
 fn frames_and_compressions_make_no_difference() {
     let folder = tempfile::tempdir().unwrap();

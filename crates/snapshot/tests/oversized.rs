@@ -81,5 +81,5 @@ fn huge_counts_in_the_status_cache_are_refused() {
 
 /// The byte offset of the list of vote accounts in a manifest whose other fields are all zeros.
 const VOTE_ACCOUNTS_AT: usize = 113 + 41 + 8 + 16 + 48 + 32 + 16 + 33 + 8 + 66 + 33 + 48;
-/// The byte offset of the epoch stakes in an all-zero manifest: after the bank, the accounts fields and three more.
+/// The byte offset of the list of epoch stakes in a snapshot manifest whose other fields are all zeros.
 const EPOCH_STAKES_AT: usize = VOTE_ACCOUNTS_AT + 73 + 144 + 10;

@@ -1,5 +1,5 @@
-//! Archives whose manifest has empty stakes, as agave 5.0 writes them, and archives with a damaged stake history.
-//! Each is the captured archive of slot 200, rewritten.
+//! Tests the loading of snapshots whose manifest has empty stakes, as agave 5.0 writes it, or a damaged stake history.
+//! Each test edits a copy of the archive that agave wrote at slot 200.
 
 #![allow(clippy::unwrap_used)]
 

@@ -202,7 +202,7 @@ fn a_bank_loaded_from_a_snapshot_pays_the_same_integer_inflation() {
     }
 }
 
-/// Writing an archive takes minutes, and later roots must not change its content.
+/// Blocks that are rooted while a snapshot is being written, which takes minutes, must not change its content.
 #[test]
 fn the_root_moves_on_while_it_is_written() {
     let folder = tempfile::tempdir().unwrap();
@@ -227,7 +227,8 @@ fn whoever_asks_for_a_snapshot_may_think_again() {
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
-/// Slot 0 has no leader, and an incremental snapshot at slot 1 must fit its accounts and deletions in one slot.
+/// Writes snapshots in two edge cases: at slot 0, which has no leader, and incrementally at slot 1, where a single
+/// account file must hold both the accounts and the deletions.
 #[test]
 fn the_first_slots_can_be_written() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Reports whether the vote account's votes count under Alpenglow.
+//! Reports whether the vote account is admitted to Alpenglow's validator set, without which its votes do not count.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdmissionReport {
     pub epoch: u64,
-    /// True if the account's votes count in this epoch.
+    /// Whether the vote account is in Alpenglow's validator set for this epoch, so that its votes count.
     pub counts: bool,
     pub stake_lamports: u64,
     /// The number of vote accounts that were admitted to this epoch.
@@ -14,7 +14,7 @@ pub struct AdmissionReport {
     /// The first current or future epoch in which the vote account's votes will not count, if one is foreseeable.
     pub uncounted_from: Option<u64>,
     pub reason: Option<String>,
-    /// How to get the vote account admitted again. It cannot affect this epoch or the next, whose stakes are final.
+    /// Advice for rejoining Alpenglow's validator set. The sets of this epoch and the next are already fixed.
     pub remedy: Option<String>,
     pub next_failure: Option<TicketFailure>,
     /// A pending change of the vote account's identity (`vote-update-validator`).
@@ -50,7 +50,7 @@ impl InclusionOutcomes {
     }
 }
 
-/// The reason why the vote account would not be admitted next, as in agave's `VATHealthError` (4.4.0, bank.rs).
+/// Why the vote account would fail Alpenglow's next validator admission (agave 4.4.0, bank.rs: `VATHealthError`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TicketFailure {
     VoteAccountNotFound,

@@ -2,17 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The result of one health check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Check {
     /// The health check's name, such as [`VOTING`]. It is text, so that clients can show checks of later versions.
     pub name: String,
     pub level: Level,
-    /// The health check's finding for the operator: the evidence that all is well, or what is wrong.
+    /// The health check's message for the operator, which says why it passed or what is wrong.
     pub text: String,
     /// Tells the operator how to fix the problem. A green check has no remedy.
     pub remedy: Option<String>,
-    /// Whether the health check is a warning (yellow) only because there is no evidence yet.
+    /// Whether the health check is a warning (yellow) only because the node has no data to evaluate it yet.
     #[serde(default)]
     pub is_unknown: bool,
 }
@@ -69,7 +68,7 @@ pub fn warn(text: impl Into<String>, remedy: impl Into<String>) -> Check {
     Check { level: Level::Warn, remedy: Some(remedy.into()), ..fine(text) }
 }
 
-/// Returns a health check that is a warning (yellow) for lack of evidence. The caller sets its name.
+/// Returns a warning (yellow) for a health check that has no data to evaluate yet. The caller sets its name.
 pub fn unknown(text: impl Into<String>, remedy: impl Into<String>) -> Check {
     Check { is_unknown: true, ..warn(text, remedy) }
 }

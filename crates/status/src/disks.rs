@@ -16,9 +16,9 @@ pub struct DiskUsage {
     pub free_bytes: u64,
     /// Counts the seconds over which the node has measured this disk's growth.
     pub watched_seconds: u64,
-    /// Forecasts the time until the disk is full. There is none in the first hour, or if the usage does not grow.
+    /// The forecast time until the disk is full. `None` in the first hour of measuring, or if usage does not grow.
     pub full_in_seconds: Option<u64>,
-    /// The whole process's write rate to all disks since loading ended. It is set only in the `ledger` entry.
+    /// The process's write rate to all disks since it loaded its bank. Only the disk named `ledger` reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written_bytes_per_day: Option<u64>,
 }

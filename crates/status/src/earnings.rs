@@ -17,16 +17,16 @@ pub struct BlockEarnings {
     /// Whether the block was finalized, as opposed to skipped by the cluster.
     pub is_finalized: bool,
     pub transactions: u64,
-    /// Counts the half of the signature fees that is not burned.
+    /// The leader's half of the signature fees. The other half is burned.
     pub signature_fees: u64,
     pub priority_fees: u64,
-    /// The lamports that Jito's tip accounts gained after our tip crank, including the builder's and stakers' shares.
+    /// The lamports of Jito tips paid to us in this block, before the block builder's and stakers' shares are deducted.
     pub tips: u64,
     pub builder_share: u64,
     pub compute_units: u64,
     pub compute_units_limit: u64,
     pub bundles: BundleCounts,
-    /// The supplier of the block's transactions. Version 0.2.0 recorded none, and its blocks count only their fees.
+    /// The supplier of the block's transactions. `None` for blocks of Tandem 0.2.0, whose earnings count only fees.
     #[serde(default)]
     pub source: Option<Source>,
     /// The validator's commission on the tips after the block builder's share. It is paid after the epoch.
@@ -48,7 +48,7 @@ impl BlockEarnings {
     }
 }
 
-/// The supplier of a block's transactions. The block engine's bundles come in addition to our own queue.
+/// The supplier of a block's transactions: our TPU queue alone, that queue plus Jito's block engine, or Jito's BAM.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
@@ -68,7 +68,6 @@ impl Source {
     }
 }
 
-/// Counts the bundles of a block by their outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct BundleCounts {
     pub landed: u64,

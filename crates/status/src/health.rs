@@ -45,7 +45,7 @@ pub struct Headline {
     pub text: String,
 }
 
-/// Runs all health checks on the gathered evidence. A check passes only if the evidence shows that it does.
+/// Runs all health checks on the node's observations. A check that lacks the data it needs does not pass.
 pub fn judge(evidence: &Evidence) -> Health {
     let answers = if evidence.has_vote_account {
         let voting = voting::check(evidence);
@@ -72,8 +72,8 @@ impl Health {
         }
     }
 
-    /// Summarizes the health in one line: which machine votes, followed by the checks that found a fault. If none did,
-    /// it shows the first check that lacks evidence, to explain the warning.
+    /// Summarizes the health in one line: which machine votes, then the checks that found a fault. If there is no fault
+    /// but a check warns because it has no data yet, the first such check is shown.
     pub fn headline(&self) -> Headline {
         let not_fine = self.checks.iter().filter(|check| check.level != Level::Fine);
         let explains = not_fine.min_by_key(|check| check.is_unknown);

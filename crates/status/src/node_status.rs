@@ -26,7 +26,7 @@ pub struct NodeStatus {
     pub pair_identity: Option<String>,
     pub vote_account: Option<String>,
     pub term: Option<u64>,
-    /// The highest slot frozen here. `cluster_tip` is the higher of this and the slot a third of the stake has reached.
+    /// The highest slot frozen here. `cluster_tip` exceeds it if a third of the stake has reached a later slot.
     pub tip: Slot,
     pub cluster_tip: Slot,
     /// The distance to the cluster's tip, or `None` while that tip is unknown.
@@ -49,14 +49,14 @@ pub struct NodeStatus {
     pub standing: Option<AdmissionReport>,
     #[serde(default)]
     pub awaited_stake: Option<AwaitedStake>,
-    /// Recent evidence that a second process uses this identity's keys with another vote store, if there is any.
+    /// A recent detection of a duplicate instance: a process that uses this identity's keys but not our vote store.
     #[serde(default)]
     pub twin: Option<TwinReport>,
     pub last_handover: Option<HandoverReport>,
     /// The last time that this process gave up the identity, if it has.
     #[serde(default)]
     pub last_step_down: Option<StepDownReport>,
-    /// The latency of votes, with the vote store's share shown separately.
+    /// The time from bank freeze to sending a vote, split into the write to the vote store and the rest.
     pub vote_path: VotePathReport,
     /// The node's event counters by name, such as packets received or dropped.
     pub counters: BTreeMap<String, u64>,
@@ -73,7 +73,6 @@ pub struct NodeStatus {
     pub bam: Option<EngineStatus>,
     #[serde(default)]
     pub earnings: EarningsReport,
-    /// The software version of this validator.
     #[serde(default)]
     pub version: Option<String>,
     #[serde(default)]
@@ -92,10 +91,10 @@ pub struct NodeStatus {
     /// The direct connection to the failover pair's other machine. It needs TLS certificates and Alpenglow.
     #[serde(default)]
     pub pair_link: Option<PairLink>,
-    /// The ids of `--allow-unknown-feature` and the bindings of `--feature` that are in effect.
+    /// The feature gate overrides in effect, as given with `--allow-unknown-feature` and `--feature`.
     #[serde(default)]
     pub feature_settings: Option<Vec<String>>,
-    /// Whether RPC clients should use this machine: it is caught up, and is not voting while a standby is caught up.
+    /// Whether RPC clients should use this machine. It must be caught up, and a caught-up standby is preferred.
     #[serde(default)]
     pub is_serving: bool,
 }
@@ -146,7 +145,7 @@ impl NodeStatus {
         }
     }
 
-    /// Returns true while this node still shows the staked identity, although another machine may have taken it over.
+    /// Returns whether this node is giving up the staked identity, but has not yet switched to its unstaked one.
     pub fn is_stepping_down(&self) -> bool {
         matches!(self.role.as_str(), "HALT_LEAD" | "HALT_VOTE" | "LOCKED")
     }
@@ -176,9 +175,9 @@ pub struct AwaitedStake {
 pub struct FailoverStatus {
     /// True if the node runs with `--failover auto`.
     pub auto: bool,
-    /// Says whether this node would take over now, as "would promote …" or "would not promote: …".
+    /// A text that says whether this standby would take over voting now: "would promote …" or "would not promote: …".
     pub outlook: Option<String>,
-    /// The automatic takeovers that are left in the hourly budget.
+    /// How many more times this node may take over the identity automatically before it reaches its hourly limit.
     pub promotions_left: Option<usize>,
     /// The time for which the identity's owner had been silent when this node last read the vote store.
     pub owner_silent_ms: Option<u64>,
@@ -187,7 +186,7 @@ pub struct FailoverStatus {
 /// A report of a duplicate instance: a second process with this identity's keys and another vote store.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct TwinReport {
-    /// The evidence of the duplicate instance, and the remedy.
+    /// A message for the operator on how the duplicate instance was detected, and what to do about it.
     pub reason: String,
     pub seconds_ago: u64,
 }
@@ -221,7 +220,7 @@ pub struct HandoverReport {
 /// The result of importing a file of votes into the vote store of a running validator.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct ImportReport {
-    /// Whether the import changed the vote store. It is false if that already had every vote of the imported file.
+    /// Whether the import changed the vote store. It is false if the store already had every vote in the file.
     pub is_written: bool,
     pub term: u64,
 }
@@ -231,7 +230,7 @@ pub struct ImportReport {
 pub struct StepDownReport {
     pub term: Option<u64>,
     pub why: String,
-    /// The time from which every attempt to sign for the identity fails.
+    /// The time at which this process locked the identity's keys, so that it could no longer sign with them.
     pub locked_unix_nanos: u64,
 }
 
@@ -257,13 +256,13 @@ pub struct PairLink {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EngineStatus {
     pub url: String,
-    /// The block engine or BAM region that has answered. A standby finds one too, without logging in.
+    /// The regional block engine or BAM server that answered. A standby has one too, as probing needs no login.
     pub region: Option<String>,
     /// Whether this machine is logged in to the block engine or BAM with the validator identity.
     pub is_connected: bool,
     pub builder_percent: Option<u64>,
     pub last_error: Option<String>,
-    /// Whether the stream of bundles or BAM batches is open. Version 0.2.0 reports neither this nor `round_trip_us`.
+    /// Whether the stream of bundles or BAM batches is open. `None` in the status of Tandem 0.2.0, which lacks it.
     #[serde(default)]
     pub has_stream: Option<bool>,
     #[serde(default)]

@@ -13,7 +13,7 @@ pub struct SlotLine {
     pub owner: Option<String>,
     pub leads: bool,
     pub has_block: bool,
-    /// The vote's outcome, or `None` while it is pending. Rewards follow eight slots later.
+    /// Whether our vote for this slot counted, or `None` until that is known. Vote rewards come eight slots later.
     pub vote: Option<InclusionOutcome>,
 }
 

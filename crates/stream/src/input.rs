@@ -40,7 +40,7 @@ pub struct Run<T> {
     pub footer: Option<Box<Footer>>,
 }
 
-/// An event for the gRPC stream. Those of one bank are in order, but its commitment may arrive before `Frozen`.
+/// An input event for the gRPC stream. A bank's events come in order, but its commitment may precede `Frozen`.
 #[derive(Debug)]
 pub enum Input<T, M> {
     FirstShred(Slot),

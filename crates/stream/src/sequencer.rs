@@ -20,11 +20,11 @@ pub struct Sequencer {
     /// The newest bank of each slot, from the last finalized slot on.
     banks: BTreeMap<Slot, BankState>,
     next_position: u64,
-    /// The first slot from which no block is known to lack updates in the stream.
+    /// The first slot after the latest gap in the gRPC stream. No updates are known to be missing from it on.
     complete_from: Slot,
     confirmed: Option<BlockKey>,
     finalized: Option<BlockKey>,
-    /// The banks below this slot are forgotten.
+    /// The last finalized slot. The sequencer has dropped its entries for the banks below it.
     root: Slot,
 }
 
@@ -54,7 +54,7 @@ pub struct Output<T, M> {
     pub updates: Vec<Update<T, M>>,
     /// The sequence numbers of the account updates that a later write in the same bank has superseded.
     pub overwritten: Vec<u64>,
-    /// If updates were lost, the slot at which a new subscription may begin. All current subscriptions must end.
+    /// Set if updates were lost: all current subscriptions must then end, and new ones may start from this slot.
     pub gap: Option<Slot>,
 }
 
@@ -71,7 +71,7 @@ impl Sequencer {
         }
     }
 
-    /// Turns one event of a stage into updates for subscribers.
+    /// Turns one replay, block production or commitment event into ordered updates for gRPC subscribers.
     pub fn handle<T: CommittedTransaction, M>(&mut self, input: Input<T, M>) -> Output<T, M> {
         let mut out = Output { first: self.next_position, updates: Vec::new(), overwritten: Vec::new(), gap: None };
         match input {
@@ -163,7 +163,7 @@ impl Sequencer {
         }
     }
 
-    /// Emits the commitment statuses that are due, parents first. A status waits until its block is frozen.
+    /// Emits pending Confirmed and Finalized statuses, parents first, but only for blocks that are already frozen.
     fn report_commitments<T, M>(&mut self, out: &mut Output<T, M>) {
         let (confirmed, finalized) = (self.confirmed, self.finalized);
         let steps = [
@@ -186,7 +186,7 @@ impl Sequencer {
         }
     }
 
-    /// Reports a gap in the stream if subscribers expect this slot's block, which the sequencer has not seen.
+    /// Reports a gap in the gRPC stream for a block whose events never arrived, unless it precedes the root or a gap.
     fn notice_missing<T, M>(&mut self, slot: Slot, out: &mut Output<T, M>) {
         if slot >= self.complete_from && slot > self.root {
             self.lose(slot, out);
@@ -207,7 +207,7 @@ impl BankState {
 }
 
 impl OpenBank {
-    /// Emits an account update. `place` is 0 before all transactions, a transaction's index + 1, or `CLOSING_POSITION`.
+    /// Emits an account update. `place` orders it in the block: 0, the transaction's index + 1, or `CLOSING_POSITION`.
     fn write<T, M>(
         &mut self,
         bank: BankRef,

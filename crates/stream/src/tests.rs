@@ -1,4 +1,4 @@
-//! Runs seeded chains with forks, restarts, replaced blocks and dropped events, and checks them as a subscriber would.
+//! Tests the order of the `Sequencer`'s gRPC updates on random chains with forks, replaced banks and dropped events.
 
 use {
     crate::*,
@@ -107,7 +107,8 @@ impl Chain {
     }
 }
 
-/// Checks the order of the updates. Returns the finalized blocks since the last gap, and the slot after that gap.
+/// Runs `inputs` through a `Sequencer` and checks the order of its updates. Returns the finalized blocks since the
+/// stream's last gap, and the first slot after that gap.
 fn subscribe(inputs: impl IntoIterator<Item = Input<Transaction, ()>>) -> (BTreeMap<Slot, State>, Slot) {
     let (mut sequencer, mut log, mut overwritten) = (Sequencer::new(0), Vec::new(), HashSet::new());
     let (mut steps, mut versions, mut finalized, mut from) = (HashMap::new(), HashMap::new(), BTreeMap::new(), 1);

@@ -76,7 +76,6 @@ pub struct EntryUpdate {
     pub first_transaction: u64,
 }
 
-/// Describes a frozen block.
 #[derive(Debug)]
 pub struct Summary<M> {
     pub meta: M,

@@ -10,7 +10,7 @@ use std::{
 pub struct Histogram {
     /// The inclusive upper bounds of the buckets, in ascending order.
     bounds: &'static [u64],
-    /// The number of recorded units in one reported unit, such as microseconds per second.
+    /// The divisor that converts recorded values to the exported unit, such as 1,000,000 for microseconds to seconds.
     per_unit: f64,
     /// A count for each bound, then one for values above the last bound. The rest is unused.
     counts: [AtomicU64; BOUNDS_MAX + 1],
@@ -74,7 +74,7 @@ impl Reading {
 }
 
 const BOUNDS_MAX: usize = 16;
-/// The bucket bounds for times from a local commit to a stalled vote store, densest around slots of 200 to 400 ms.
+/// The bucket bounds of duration histograms, from 250 µs to 10 s. They are densest near slot times (200 to 400 ms).
 const MICROSECONDS: [u64; 16] = [
     250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 150_000, 200_000, 300_000, 400_000, 800_000,
     2_000_000, 10_000_000,

@@ -1,7 +1,7 @@
 //! Writes InfluxDB data points in agave's format, so that its dashboards work (agave metrics/src/metrics.rs, v4.4.0).
 //!
-//! Submitting never blocks: a bounded queue takes or drops the point, and one thread writes every ten seconds. A slow
-//! or unreachable server only loses points. The point `metrics` counts those that found no room.
+//! Submitting never blocks: points go into a bounded queue, which one thread writes out every ten seconds. If the
+//! server is slow or unreachable, points are lost. A data point named `metrics` counts those that found the queue full.
 
 mod target;
 
@@ -143,7 +143,7 @@ impl Writer {
     }
 }
 
-/// The interval between writes. With `POINTS_MAX` it allows 4,000 points a second, as in agave.
+/// The interval between writes to InfluxDB. A queue of `POINTS_MAX` then allows 4,000 points a second, as in agave.
 const WRITE_EVERY: Duration = Duration::from_secs(10);
 const POINTS_MAX: usize = 40_000;
 

@@ -1,7 +1,7 @@
 //! Logging, the OpenMetrics text of `GET /metrics`, vote latency samples and InfluxDB data points.
 //!
-//! Logging or recording a value never blocks the caller. Crates of layers 0 to 2 do not use this one. Read `page.rs`
-//! first, then `histogram.rs` and `logging.rs`.
+//! Logging or recording a value never blocks the caller. The workspace's three lowest dependency layers do not use this
+//! crate. Read `page.rs` first, then `histogram.rs` and `logging.rs`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -25,11 +25,11 @@ use {
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 static LINES: OnceLock<LogSender> = OnceLock::new();
 
-/// Starts logging, once. A file is appended to, so that it can be rotated by copying and truncating, or by moving it
-/// away and sending SIGUSR1.
+/// Starts logging to `file` or standard error; call it once. The file is opened for appending, so it can be rotated by
+/// copying and truncating, or by moving it away and sending SIGUSR1.
 ///
-/// `first_line` is written whatever the filter is. On standard error it waits for the next line or for
-/// [`write_first_line`], so that a start that is refused prints only its error.
+/// `first_line` is logged whatever the filter is. On standard error it is held back until the next line or
+/// [`write_first_line`], so that a validator that refuses to start prints only its error.
 pub fn start(file: Option<&Path>, first_line: &str) -> Result<(), Failure> {
     let wanted = std::env::var("RUST_LOG").unwrap_or_else(|_unset| DEFAULT_FILTER.to_owned());
     let parsed = LogFilter::parse(&wanted);
@@ -67,7 +67,7 @@ pub fn start(file: Option<&Path>, first_line: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes the log's first line, unless that has been done.
+/// Writes the opening log line that was given to [`start`], if it is still being held back.
 pub fn write_first_line() {
     if let Some(lines) = LINES.get() {
         lines.release_first_line();
@@ -117,5 +117,5 @@ fn describe_invalid(filter: &LogFilter) -> String {
 pub const SELECTS_NOTHING: &str =
     "selects nothing that this validator logs, so only errors are written; use `info`, `warn` or `solana=info`";
 const DEFAULT_FILTER: &str = "info";
-/// The timeout of a flush, because the log's reader may have stopped for good.
+/// The longest wait for queued log lines to be written, so that a blocked pipe or terminal cannot prevent an exit.
 const FLUSH_MAX: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A counter for each of a fixed set of reasons. All are exported from 0, so that the first event shows as a change.
+/// Event counters by reason. Zero counts are exported too, so that Prometheus sees a first event as an increase.
 #[derive(Debug)]
 pub struct Tally<const REASONS: usize> {
     reasons: [&'static str; REASONS],

@@ -1,4 +1,4 @@
-//! Measures the latency from freezing a bank to sending its vote, with the vote store's commit as a separate part.
+//! Measures the latency from freezing a bank to sending its vote, and how much of it the write to the vote store takes.
 
 use {
     serde::{Deserialize, Serialize},
@@ -16,7 +16,7 @@ const SAMPLES_MAX: usize = 4_096;
 
 /// A ring buffer of vote latency samples. It has one writer, which never waits for readers.
 pub struct VotePath {
-    /// The samples in microseconds, one word each: the node's time in the high half, the vote store's in the low.
+    /// One word per vote: microseconds spent writing to the vote store (low 32 bits) and on all else (high 32 bits).
     samples: Box<[AtomicU64]>,
     added: AtomicUsize,
 }
@@ -25,7 +25,7 @@ pub struct VotePath {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct VotePathReport {
     pub votes: usize,
-    /// The median time from bank freeze to sending the vote, without the vote store's commit.
+    /// The median time from bank freeze to sending the vote, excluding the write to the vote store.
     pub own_p50_us: u64,
     pub own_p99_us: u64,
     pub record_p50_us: u64,

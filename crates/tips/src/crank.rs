@@ -7,7 +7,7 @@ use {
     tandem_types::{Epoch, Pubkey},
 };
 
-/// Names the block engine's account, and the share of the tips that it gets.
+/// The Jito block builder's fee account, and the percentage of a block's tips that it gets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BuilderFee {
     pub account: Pubkey,
@@ -62,7 +62,7 @@ impl Crank {
         Self { programs: *programs, vote_account, epoch_account, opens_epoch_account, before, builder }
     }
 
-    /// Returns the payment program's state after the crank.
+    /// Returns the tip receiver and block builder that Jito's tip payment program has after this crank transaction.
     pub fn after(&self) -> PaymentState {
         PaymentState { receiver: self.epoch_account.0, builder: self.builder }
     }

@@ -1,10 +1,9 @@
-//! Jito's tip programs: their addresses, and the crank with which a leader makes itself the receiver of tips.
+//! Jito's tip programs: their addresses, and the crank transaction that makes a leader the receiver of tips.
 //!
-//! Tips collect in eight accounts. Changing the receiver or the builder first pays them out to the old ones. So a
-//! leader cranks before its first tip, and is paid when the next leader cranks.
+//! Tips collect in eight accounts, which are paid out to the current receiver and block builder whenever either is
+//! changed. So a leader cranks before its first tip arrives, and is paid when the next leader cranks.
 //!
-//! Layouts and instructions must match the tip payment and tip distribution programs on mainnet-beta. Read `crank.rs`
-//! first.
+//! Layouts and instructions must match mainnet-beta's tip payment and tip distribution programs. Read `crank.rs` first.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -39,7 +39,7 @@ fn main() {
     }
 }
 
-/// The number of shreds per call, as in the node's retransmit workers.
+/// The number of shreds per call of `retransmit_children`, which is the batch size of the node's retransmit workers.
 const AT_ONCE: u32 = 16;
 
 fn key(n: u32) -> Pubkey {

@@ -53,8 +53,8 @@ pub struct Scratch([[Order; IN_STEP]; 2]);
 #[error("we lead this slot ourselves")]
 pub struct Loopback;
 
-/// This node, all staked nodes and all nodes with a TVU address, sorted by stake and then by key, descending. Clones
-/// share everything but the addresses.
+/// The nodes that Turbine trees are built from: this node, all staked nodes and all with a TVU address, sorted by
+/// descending stake and key. A clone copies only the addresses, and shares the rest.
 #[derive(Clone)]
 pub struct ClusterNodes {
     me: Pubkey,
@@ -67,7 +67,7 @@ pub struct ClusterNodes {
     staked: usize,
     places: Arc<HashMap<Pubkey, usize>>,
     shuffle: Arc<WeightedShuffle>,
-    /// The shuffle for our own shreds, which leaves out this node.
+    /// The stake-weighted shuffle of all other nodes, which picks the Turbine root for each shred that we produce.
     broadcast: Arc<WeightedShuffle>,
 }
 
@@ -125,8 +125,8 @@ impl ClusterNodes {
         children.iter().filter_map(|index| self.addresses[*index]).map(SocketAddr::V4)
     }
 
-    /// Changes a node's TVU address, also for Turbine trees that are already computed. Returns false if rebuilding the
-    /// node list could give another result: an unstaked node came or went, or another may gain or lose an IP address.
+    /// Changes a node's TVU address, also for Turbine trees that are already computed. Returns false if the node list
+    /// needs rebuilding, because an unstaked node joined or left, or the one-node-per-IP rule may now pick other nodes.
     pub fn set_address(&mut self, pubkey: &Pubkey, tvu: Option<SocketAddr>) -> bool {
         let Some(&index) = self.places.get(pubkey) else { return tvu.is_none() };
         let ip_of = |address: &Option<SocketAddrV4>| address.map(|tvu| IpAddr::V4(*tvu.ip()));
@@ -160,9 +160,9 @@ impl ClusterNodes {
         order.drawn.first().is_some_and(|root| self.nodes[*root].0 == self.me)
     }
 
-    /// Returns the node indexes of our Turbine children for each shred seed. Batching seeds is faster.
+    /// Returns the node indexes of our Turbine children for each shred seed. Passing many seeds at once is faster.
     ///
-    /// Most nodes are leaves, so a shuffle stops after the last inner node unless this node has children.
+    /// To save time, only the tree's non-leaf positions are shuffled, unless this node turns out to hold one of them.
     pub fn retransmit_children(
         &self,
         Scratch([waiting, fresh]): &mut Scratch,
@@ -238,7 +238,7 @@ impl ClusterNodes {
     }
 }
 
-/// Keeps each IP address for its first, most staked node. Unstaked nodes without an address are removed.
+/// Clears the TVU address of all but the most staked node on each IP, then drops unstaked nodes that have no address.
 fn keep_one_per_ip(nodes: &mut Vec<Node>) {
     let mut taken: HashSet<IpAddr> = HashSet::new();
     nodes.retain_mut(|node| {

@@ -13,7 +13,7 @@ pub enum Cipher {
     ChaCha8,
 }
 
-/// A random stream of 64-bit words, which is all that the protocol draws.
+/// A source of random 64-bit words, which is the only kind of randomness that Turbine's shuffle uses.
 pub trait Words {
     /// Returns the next eight bytes as a little-endian word.
     fn next_word(&mut self) -> u64;
@@ -48,8 +48,8 @@ impl TurbineRng {
         Self { stream, words: [[0; 8]; WORDS], taken: WORDS }
     }
 
-    /// Returns the same as `uniform`. Up to half of all words are rejected, which no branch predictor can guess, so
-    /// this tries three words without a branch.
+    /// Returns the same random number as `uniform`, but faster. Its sampling rejects up to half of all random words,
+    /// which causes branch mispredictions, so this picks among the next three words without branching.
     #[cfg(target_arch = "x86_64")]
     #[inline(always)]
     pub(crate) fn uniform_unpredictable(&mut self, end: NonZero<u64>) -> u64 {
@@ -92,8 +92,8 @@ impl Words for TurbineRng {
     }
 }
 
-/// Returns a uniform number below `end`. The protocol fixes the rejection sampling of rand 0.8's `sample_single`
-/// (random/src/range.rs:UniformU64Sampler::new_like_trait_sample).
+/// Returns a uniform random number below `end`. All nodes must draw the same numbers, so it samples exactly like agave
+/// and rand 0.8's `sample_single` (random/src/range.rs:UniformU64Sampler::new_like_trait_sample).
 #[inline(always)]
 pub fn uniform(rng: &mut impl Words, end: NonZero<u64>) -> u64 {
     loop {
@@ -111,7 +111,7 @@ fn uniform_once(rng: &mut impl Words, end: NonZero<u64>) -> (u64, bool) {
     ((wide >> 64) as u64, wide as u64 <= zone)
 }
 
-/// Fills `numbers` as calls of `uniform` would for the ends `first_end`, `first_end - 1` and so on.
+/// Fills `numbers` with random numbers below `first_end`, `first_end - 1` and so on, as calls of `uniform` would.
 pub(crate) fn uniform_descending(rng: &mut impl Words, first_end: usize, numbers: &mut [usize]) {
     let (mut end, last_end) = (first_end as u64, (first_end - numbers.len()) as u64);
     while end > last_end {
@@ -132,7 +132,7 @@ pub(crate) fn uniform_descending(rng: &mut impl Words, first_end: usize, numbers
 mod tests {
     use super::*;
 
-    /// The expected values are agave's (random/src/range.rs: test_uniform_sample_like_trait_sample_example).
+    /// `uniform` draws the same numbers as agave (random/src/range.rs: test_uniform_sample_like_trait_sample_example).
     #[test]
     fn published_draws() {
         let mut rng = TurbineRng::new(Cipher::ChaCha20, [16; 32]);

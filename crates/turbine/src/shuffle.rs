@@ -16,13 +16,13 @@ use {
 pub struct WeightedShuffle {
     /// The items' weights, without trailing zeros.
     weights: Vec<u64>,
-    /// The prefix sums of each node's branches. Node `n` has the children from `8n + 1` on, and the leaves are items.
+    /// An 8-ary tree over the items. Node `n` has prefix sums of the weights of its children, which start at `8n + 1`.
     nodes: Vec<Sums>,
     levels: u32,
-    /// The tree index of the first leaf, which stands for item 0.
+    /// The index of the first leaf in the tree of weight sums. Item `i` is the leaf `first_item + i`.
     first_item: usize,
     total: u64,
-    /// The zero-weight items. The protocol fixes their order: a draw moves the last one into the gap.
+    /// The indexes of zero-weight items. A drawn one is replaced by the last, because the order must match agave's.
     zeros: Vec<usize>,
 }
 
@@ -57,7 +57,7 @@ impl Order {
         self.shuffle.draw_to(&mut self.rng, &mut self.drawn, len);
     }
 
-    /// Draws from several shuffles of one cluster until each has its length in `lens`. SIMD draws `IN_STEP` at once.
+    /// Draws from each shuffle `orders[i]` of one cluster until it has `lens[i]` items, several at once with SIMD.
     pub(crate) fn draw_all_to(orders: &mut [Self], lens: &[usize]) {
         #[cfg(target_arch = "x86_64")]
         if !tandem_types::is_portable_crypto() {
@@ -177,7 +177,7 @@ fn way_up(mut at: usize, levels: u32) -> impl Iterator<Item = (usize, usize)> {
 
 pub(crate) const IN_STEP: usize = 4;
 const BRANCHES: usize = 8;
-/// The masks that select the later branches of a node: `BEHIND[i][j]` is all ones if `j > i`.
+/// Masks for updating the prefix sums after branch `i` of a weight tree node: `BEHIND[i][j]` is all ones if `j > i`.
 const BEHIND: [[u64; BRANCHES]; BRANCHES] = {
     let (mut masks, mut at) = ([[0; BRANCHES]; BRANCHES], 0);
     while at < BRANCHES * BRANCHES {
@@ -260,7 +260,7 @@ mod tests {
         assert_eq!(order(Cipher::ChaCha20, 37, &[], &[]), []);
     }
 
-    /// Each case has tens of thousands of weights, and agave gives only a hash of the expected order.
+    /// Shuffles of tens of thousands of weights match agave's, whose tests give the hash of each expected order.
     #[test]
     fn published_hashes_of_long_orders() {
         let cases = [
@@ -322,7 +322,7 @@ mod tests {
         order
     }
 
-    /// Shuffles drawn together equal those drawn alone, for each tree depth, 64-bit sums, and short and long draws.
+    /// Drawing two shuffles together with SIMD gives the same orders as drawing each alone, for 60 to 40,000 items.
     #[test]
     fn two_in_step_are_what_each_is_alone() {
         for count in [60, 500, 3_000, 5_000, 40_000] {

@@ -41,7 +41,7 @@ mod tests {
         (0..size).map(within).filter(|children: &Vec<usize>| !children.is_empty()).collect()
     }
 
-    /// The expected trees are those of agave's `test_get_retransmit_nodes`, written as positions.
+    /// The children of each position in the Turbine tree match those in agave's `test_get_retransmit_nodes`.
     #[test]
     fn published_trees() {
         let two = [

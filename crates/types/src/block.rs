@@ -31,7 +31,7 @@ impl fmt::Display for BlockKey {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct BlockId(pub Hash);
 
-/// A slot and a block id, which identify a block in Alpenglow votes and in its children.
+/// A slot and a block id, which identify a block in Alpenglow votes, or as the parent of another block.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Block {
     pub slot: Slot,

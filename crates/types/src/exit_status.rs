@@ -26,7 +26,7 @@ impl ExitStatus {
         self as u8
     }
 
-    /// Reads a status that came over the admin socket. An unknown number is `Failed`.
+    /// Converts an exit code received over the admin socket. An unknown number becomes `Failed`.
     pub fn from_code(code: u8) -> ExitStatus {
         match code {
             0 => ExitStatus::Done,

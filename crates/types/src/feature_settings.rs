@@ -14,7 +14,7 @@ pub struct FeatureSettings {
     pub bound: BTreeMap<&'static str, Pubkey>,
     /// Whether the node keeps running when any unknown feature gate activates. It is only for nodes that never vote.
     pub follows_any: bool,
-    /// A known gate that counts as unknown, so that a test can have a real agave activate a new gate.
+    /// A known feature gate to treat as unknown, so that tests can have a real agave activate a gate that we "lack".
     pub forgotten: Option<Pubkey>,
 }
 

@@ -5,7 +5,8 @@ use {
     std::fmt,
 };
 
-/// The fencing token of an identity. It grows with each change of owner, and every vote store write compares it.
+/// A fencing token that grows whenever a process takes over the validator identity. The vote store refuses writes with
+/// an older term, so a replaced process cannot keep voting.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
@@ -22,8 +23,8 @@ impl fmt::Display for Term {
     }
 }
 
-/// A random 128-bit id of one run of the process. Agave's tower storage used the wall clock in milliseconds instead,
-/// which two machines can share.
+/// A random 128-bit id of one validator process, new at each start. It is not a timestamp, as in agave's tower storage,
+/// because two machines can start in the same millisecond.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct InstanceId(pub [u8; 16]);
 

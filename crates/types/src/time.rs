@@ -48,7 +48,7 @@ impl Sub for MonoTime {
     }
 }
 
-/// Wall-clock milliseconds since the Unix epoch, for gossip and repair. It never decides who may sign.
+/// Wall-clock milliseconds since the Unix epoch, for gossip and repair. Failover safety never depends on this clock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct UnixMillis(pub u64);
 

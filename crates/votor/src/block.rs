@@ -13,7 +13,7 @@ pub(crate) fn window(slot: Slot) -> RangeInclusive<Slot> {
     first..=first.saturating_add(NUM_CONSECUTIVE_LEADER_SLOTS - 1)
 }
 
-/// Returns whether the slot starts a leader window, and so may have any ready parent. Slot 1 does, after the genesis.
+/// Returns whether `slot` is the first of a leader window. Slot 1 counts too, because slot 0 is the genesis block.
 pub(crate) fn begins_window(slot: Slot) -> bool {
     slot == 1 || slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS)
 }

@@ -1,4 +1,4 @@
-//! Tracks the parent and replay state of each received block. The blockstore's unrooted slots bound their number.
+//! Tracks each received block's parent and replay progress for Votor. It holds only the blockstore's unrooted blocks.
 
 use {
     crate::Block,
@@ -17,7 +17,7 @@ struct ReceivedBlock {
 }
 
 impl Blocks {
-    /// Records a received block. If it is reported again, the first parent stays.
+    /// Records a received block and its parent. A second call for the same block changes nothing.
     pub fn receive(&mut self, block: Block, parent: Block) {
         self.0.entry(block.slot).or_default().entry(block.id).or_insert(ReceivedBlock {
             parent,

@@ -1,4 +1,5 @@
 //! Tracks each slot's certificates, and derives the finalized blocks and the ready parents (ParentReady) from them.
+//! Below, blocks 4a and 7b are certified, and `6 on 4a` means that slot 6 may be built on block 4a.
 //!
 //! ```text
 //!   certificates    4a      5 skipped    6 skipped    7b
@@ -19,7 +20,7 @@ pub(crate) struct CertificateTracker {
     highest_ready: Slot,
 }
 
-/// The facts that certificates have established about one slot.
+/// The notarization, finalization and skip status of one slot, according to its certificates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CertifiedSlot {
     /// The block with a notarization certificate. A finalization certificate for the slot then finalizes it.
@@ -38,12 +39,12 @@ impl CertificateTracker {
         Self { slots: BTreeMap::from([(root.slot, proven)]), highest_ready: root.slot.saturating_add(1) }
     }
 
-    /// Returns the highest slot that has a ready parent.
+    /// Returns the highest slot that has a certified parent to build on (ParentReady).
     pub fn highest_ready(&self) -> Slot {
         self.highest_ready
     }
 
-    /// Returns the certified state of a slot, which is empty if it has no certificate.
+    /// Returns whether a slot is notarized, finalized or skipped. A slot without certificates is none of these.
     pub fn of(&self, slot: Slot) -> &CertifiedSlot {
         self.slots.get(&slot).unwrap_or(NOTHING)
     }
@@ -91,12 +92,12 @@ impl CertificateTracker {
             && between.into_iter().rev().all(|slot| self.of(slot).is_skipped)
     }
 
-    /// Drops the slots below the root. The root stays, because it is a parent.
+    /// Drops the certificate status of the slots below `root`. The root's is kept, because new blocks build on it.
     pub fn prune(&mut self, root: Slot) {
         self.slots = self.slots.split_off(&root);
     }
 
-    /// Makes `parents` ready for the slots after `from`, up to and including the first that is not skipped.
+    /// Emits ParentReady with `parents` for each leader window start that only skipped slots separate from `from`.
     fn connect(&mut self, from: Slot, parents: &[Block], events: &mut Vec<PoolEvent>) {
         if parents.is_empty() {
             return;
@@ -114,7 +115,7 @@ impl CertificateTracker {
 }
 
 impl CertifiedSlot {
-    /// Returns whether a certificate of this type would prove nothing new.
+    /// Returns whether the slot's known certificates already imply one of this type, which is then redundant.
     pub fn covers(&self, certified: CertificateType) -> bool {
         match certified {
             CertificateType::FinalizedFast { block, .. } => self.finalized_fast == Some(block),
@@ -179,6 +180,6 @@ const NOTHING: &CertifiedSlot = &CertifiedSlot {
     parents: Vec::new(),
 };
 
-/// The most certified blocks in a slot. Agave exits at a fifth (agave-votor 4.4.0 common.rs:
-/// MAX_NOTAR_FALLBACK_BLOCKS).
+/// The most blocks of one slot that can have a Notarize or NotarizeFallback certificate. agave exits if it sees more
+/// (agave-votor 4.4.0 common.rs: MAX_NOTAR_FALLBACK_BLOCKS).
 const PARENTS_MAX: usize = 4;

@@ -38,8 +38,8 @@ impl<S: Signatures> ConsensusPool<S> {
         Self { root: root.slot, finalized: root.slot, resumed: None, epochs, tallies, certificates, proofs }
     }
 
-    /// Makes the pool accept votes near the slots that we last voted in. A restarted node's root can be hundreds of
-    /// slots earlier, and if all validators have restarted, no certificate shows how far the cluster is.
+    /// Makes the pool accept votes near the slots of our vote history. After a whole-cluster restart they would be
+    /// dropped as too far ahead, since our root can be hundreds of slots older and no certificate shows progress.
     pub fn resume_at(&mut self, voted: &BTreeSet<Slot>) {
         let around =
             |(first, last): (&Slot, &Slot)| first.saturating_sub(VOTES_AHEAD)..=last.saturating_add(VOTES_AHEAD);
@@ -63,7 +63,7 @@ impl<S: Signatures> ConsensusPool<S> {
         matches!(admitted, Some(Err(IgnoreReason::Contradiction { .. })))
     }
 
-    /// Counts the votes of all these voters or of none, and builds the certificate that they complete.
+    /// Adds an aggregate vote for all validators in `ranks` or for none, and builds any certificate that it completes.
     pub fn add_votes(
         &mut self,
         (ranks, vote): (&[usize], Vote),
@@ -190,10 +190,10 @@ fn epoch_of(epochs: &[Epoch], slot: Slot) -> Option<&Epoch> {
     epochs.iter().find(|epoch| epoch.slots.contains(&slot))
 }
 
-/// The slot duration for an unknown epoch, which is the longest that a cluster uses.
+/// The slot duration assumed for an epoch that the pool does not know yet. No cluster uses longer slots.
 const BLOCK_TIME: Duration = Duration::from_millis(400);
 
 /// How far past the highest ParentReady slot votes are accepted (agave-bls-sigverify 4.4.0 bls_sigverifier.rs).
 const VOTES_AHEAD: u64 = 40;
-/// How many slots past the root certificates are accepted. It covers a standstill of several hours.
+/// How many slots past the root certificates are accepted. It is enough for several hours without a finalization.
 const CERTIFICATES_AHEAD: u64 = 30_000;

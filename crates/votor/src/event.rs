@@ -7,7 +7,7 @@ use {
     tandem_types::Slot,
 };
 
-/// An aggregatable signature, whose default is the empty sum. Nodes use BLS, and simulations a cheaper type.
+/// An aggregatable vote signature, whose default has no signers. Nodes use BLS, and simulations a cheaper type.
 pub trait Signatures: Clone + PartialEq + Debug + Default {
     fn add(&mut self, other: &Self);
 }
@@ -28,10 +28,11 @@ pub struct Certificate<S> {
 
 #[derive(Clone, Debug)]
 pub enum Event<S> {
-    /// A verified vote, with the voter's rank in the slot's epoch. Our own votes arrive this way too, but only once
-    /// they are recorded and signed, because the pool's votes leave the node in certificates.
+    /// A verified vote, with the voter's rank in the slot's epoch. Our own votes arrive this way too, but only after
+    /// the vote store has recorded them, because any vote in the pool may be broadcast as part of a certificate.
     Vote { rank: usize, vote: Vote, signature: S },
-    /// One vote from several ascending ranks. Only the aggregate signature was verified, so all count or none.
+    /// One vote that all validators in `ranks` (ascending) have cast. Only their aggregate signature was verified, so
+    /// the pool counts all of them or none.
     Votes { ranks: Vec<usize>, vote: Vote, signature: S },
     /// A certificate from a peer or a block footer, whose signature, stake and signers were verified.
     Certificate(Certificate<S>),
@@ -46,7 +47,7 @@ pub enum Event<S> {
     Recorded(RecordId),
     /// The vote store refused this `Effect::Record`, as we no longer own the identity. Voting stops until `Adopt`.
     Refused(RecordId),
-    /// This node may start voting, bound by this vote history.
+    /// This node may start voting for the identity, and must not contradict the earlier votes in this history.
     Adopt(AdoptedHistory),
     /// This node must stop voting until the next `Adopt`.
     StandDown,
@@ -56,42 +57,44 @@ pub enum Event<S> {
     Timer,
 }
 
-/// The vote history that a node adopts with the identity. Each earlier vote store write is in it or failed for good.
+/// The identity's earlier votes, read from the vote store when this node takes over voting. No earlier write to the
+/// store can still succeed, so the previous voter cannot add a vote that this history lacks.
 #[derive(Clone, Debug, Default)]
 pub struct AdoptedHistory {
-    /// The recorded votes from the root slot on. Notarizing the root's child may depend on our vote for the root.
+    /// The identity's votes from the root slot on. The root's is included, as notarizing its child may require it.
     pub votes: Vec<Vote>,
-    /// The slot at or below which no new vote is cast, because the history may lack earlier votes there.
+    /// No new vote is cast at or below this slot, because it could conflict with a vote that this history lacks.
     pub floor: Slot,
 }
 
-/// A vote that was decided. It must not leave the node until the vote store has recorded it.
+/// A vote that Votor has decided to cast. It must not be sent until the vote store has durably recorded it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Proposal {
     pub vote: Vote,
-    /// The block's parent, for a Notarize vote. Within a leader window the vote store checks that we notarized it too.
+    /// The block's parent, for a Notarize vote. The vote store uses it to check that we notarized the parent too,
+    /// unless the block is the first of its leader window.
     pub parent: Option<Block>,
 }
 
-/// The id of an `Effect::Record`, which distinguishes its reply from stale ones.
+/// The id of a request to write votes to the vote store (`Effect::Record`), by which its reply is matched.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct RecordId(pub u64);
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect<S> {
-    /// Record these votes of one leader window atomically. Only then sign and broadcast them, and feed them back as
-    /// `Event::Vote`. Requests must be recorded in order.
+    /// Write these votes of one leader window to the vote store, atomically and in request order. Only then sign and
+    /// broadcast them, and feed them back as `Event::Vote`.
     Record {
         id: RecordId,
         votes: Vec<Proposal>,
-        /// The root when the votes were decided. Only the first request after a takeover has votes at or below it.
+        /// The root slot when Votor chose `votes`. They lie above it, except for late votes right after a takeover.
         root: Slot,
     },
-    /// Sign and send this already recorded vote again. Our own pool may not have it yet.
+    /// Sign and resend this vote from the vote store. Our consensus pool may lack it too, as after a restart.
     Repeat(Vote),
     /// Broadcast this certificate, which was just built, newly received, or is due for a resend.
     Certificate(Certificate<S>),
-    /// Repair this block, which has enough votes to matter and which this node lacks.
+    /// Request this block through repair, because this node lacks it and other validators' votes make it needed.
     Fetch(Block),
     /// The leader window that begins at `slot` may be built on `parent`.
     ParentReady {
@@ -124,13 +127,13 @@ pub enum Fault {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IgnoreReason {
-    /// The slot is already decided, or too far ahead.
+    /// The vote or certificate is for a slot that is already finalized, or too far ahead.
     OutOfRange(Slot),
     UnknownEpoch(Slot),
     UnknownRank(usize),
     /// The pool already has this vote or certificate, or a stronger certificate.
     Known,
-    /// The vote conflicts with an earlier one of this validator. Agave bans the sender for ten seconds.
+    /// The vote conflicts with an earlier vote of the same validator. agave would ban its sender for ten seconds.
     Contradiction {
         rank: usize,
         vote: Vote,

@@ -44,8 +44,8 @@ impl<S: Signatures> RewardVotePool<S> {
         !earns_reward(vote) || self.tallies.get(&vote.slot()).unwrap_or(&Tally::default()).admits(ranks, vote).is_ok()
     }
 
-    /// Adds a verified aggregate vote of `ranks` with their total `stake`, for all of them or none. The first of two
-    /// conflicting votes counts.
+    /// Adds a verified aggregate vote by the validators in `ranks`, whose stakes sum to `stake`. The whole aggregate is
+    /// ignored if one of them has already cast this vote or a conflicting one.
     pub fn add(&mut self, (ranks, stake): (&[usize], u64), vote: Vote, signature: &S) {
         if earns_reward(vote) {
             // Repeated and conflicting votes are ignored.
@@ -120,7 +120,8 @@ mod tests {
         assert_eq!(reward_certificates.notarized, Some((block(2), signed(4, &[0, 3, 0, 0b100]))));
     }
 
-    /// Validators can choose keys that cancel out. Their aggregate would fail verification and make our block dead.
+    /// Reward certificates omit votes whose BLS signatures sum to zero, which validators can arrange by their choice of
+    /// keys. Such an aggregate would fail verification, and so make our block dead.
     #[test]
     fn what_adds_up_to_nothing_is_left_out() {
         let notarize = |n| Vote::Notarize { slot: 4, block: block(n) };

@@ -4,7 +4,7 @@
 //! - Notarize needs a frozen block. In a window's first slot it must be finalized or have a ready parent. In a later
 //!   slot it must continue the block that we notarized.
 //! - Skip goes to all unvoted, unfinalized slots of a window after a timeout or with a fallback vote in it. It also
-//!   goes to a finalized block that breaks a rule of form, and to the rest of its window.
+//!   goes to a finalized block that is malformed, and to the rest of its window.
 //! - Finalize needs a notarization certificate for the block that we notarized, and no Skip or fallback vote of ours.
 //! - NotarizeFallback needs a different first vote, SafeToNotar and no Finalize. The block must begin a window, or be
 //!   received and have a certified parent.
@@ -50,7 +50,7 @@ pub(crate) struct RuleContext<'a, S> {
 }
 
 impl OwnVoteHistory {
-    /// Adopts a vote history. Fails if a slot's votes conflict or lack a first vote.
+    /// Loads the identity's earlier votes. Fails if those of a slot conflict, or include neither Notarize nor Skip.
     pub fn new(record: AdoptedHistory) -> Result<Self, Fault> {
         let mut history = Self { floor: record.floor, ..Self::default() };
         for vote in record.votes {
@@ -114,7 +114,7 @@ impl OwnVoteHistory {
         }
     }
 
-    /// Returns the votes decided since the last call, and keeps them as pending under `id`.
+    /// Returns the new votes to write to the vote store, and keeps them as pending under the request id `id`.
     pub fn take_decided(&mut self, id: RecordId) -> Option<Vec<Proposal>> {
         let votes = std::mem::take(&mut self.decided);
         (!votes.is_empty()).then(|| {
@@ -144,13 +144,13 @@ impl OwnVoteHistory {
         self.own.get(&slot).map_or(&[], |own| &own.recorded)
     }
 
-    /// Returns the slots above `slot` that have votes of ours to resend, from `AdoptedHistory::floor` on.
+    /// Returns the slots above `slot` in which we have votes to resend, except those below `AdoptedHistory::floor`.
     pub fn slots_after(&self, slot: Slot) -> BTreeSet<Slot> {
         let from = slot.saturating_add(1).max(self.floor);
         self.own.range(from..).map(|(slot, _)| *slot).collect()
     }
 
-    /// Drops our votes below the root. Notarizing the root's child may depend on the vote for the root itself.
+    /// Drops our votes below `root`. Those for the root stay, because notarizing its child may require them.
     pub fn prune(&mut self, root: Slot) {
         self.own = self.own.split_off(&root);
     }
@@ -234,7 +234,8 @@ impl<S: Signatures> RuleContext<'_, S> {
     }
 }
 
-/// The most slots by which an adopted vote history may trail the root for us to still vote on already rooted blocks.
+/// After a takeover, we vote late on already rooted blocks only if the vote history trails the root by at most this
+/// many slots. In a longer gap, other software may have voted for the identity without our vote store.
 const HANDOVER_SLOTS_MAX: Slot = 32;
 
 const NOTHING: &SlotVotes =

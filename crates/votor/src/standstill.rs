@@ -43,8 +43,8 @@ impl Standstill {
         self.next
     }
 
-    /// Returns the slots to resend now: the last finalized one, then as many of `slots` in rotation as the rate allows.
-    /// `count` gives a slot's number of messages. The caller checks the deadline.
+    /// Returns the slots whose votes and certificates to resend in a standstill: the last finalized one, then `slots`
+    /// in rotation up to the rate limit. `count` gives a slot's number of messages. Call it at `next_deadline`.
     pub fn take_due(&mut self, now: MonoTime, slots: &BTreeSet<Slot>, count: impl Fn(Slot) -> usize) -> Vec<Slot> {
         let mut due = vec![self.finalized];
         let mut left = MESSAGES_A_SECOND.saturating_sub(count(self.finalized));
@@ -64,10 +64,10 @@ impl Standstill {
     }
 }
 
-/// The time without a finalization that counts as a standstill (agave-votor 4.4.0 common.rs: DELTA_STANDSTILL). The
-/// resend rate below is from voting_service.rs. Peers close a connection that sends much more.
+/// The time without a finalization that counts as a standstill (agave-votor 4.4.0 common.rs: DELTA_STANDSTILL).
 const DELTA_STANDSTILL: Duration = Duration::from_secs(10);
 const ROUND: Duration = Duration::from_secs(1);
+/// The resend rate in a standstill, as in agave's voting_service.rs. Peers close a connection that sends much more.
 const MESSAGES_A_SECOND: usize = 20;
 
 #[cfg(test)]

@@ -145,7 +145,8 @@ fn certificate<S: Signatures>(
     Some(Certificate { proves, signature, signers: bitmap(ranks, fallback).into() })
 }
 
-/// The thresholds for fallback votes (agave-votor 4.4.0 common.rs: SAFE_TO_NOTAR_*, SAFE_TO_SKIP_THRESHOLD).
+/// The Notarize stake that by itself makes a block SafeToNotar. This and the next two thresholds are agave's
+/// (agave-votor 4.4.0 common.rs: SAFE_TO_NOTAR_*, SAFE_TO_SKIP_THRESHOLD).
 const SAFE_ALONE: Percent = Percent(40);
 const SAFE_WITH_SKIP: Percent = Percent(20);
 const SAFE_TO_SKIP: Percent = Percent(40);

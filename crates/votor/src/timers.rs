@@ -1,5 +1,5 @@
-//! The timeouts after which a slot is skipped, counted from the start of its leader window on this node. Agave also has
-//! a timer for crashed leaders, but in 4.4.0 it expires when the first block is due, so it has no effect.
+//! The timeouts after which Votor votes Skip for a slot, counted from the start of its leader window on this node.
+//! agave's extra timer for crashed leaders is left out, because in 4.4.0 it expires with the first block's timeout.
 
 use {
     crate::block::window,
@@ -19,8 +19,8 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Sets a deadline for each slot of the window from `first` on. A second call for the window changes nothing, so
-    /// another ready parent gives the leader no more time.
+    /// Starts the Skip timeouts from slot `first` to the end of its leader window. A second call for that window
+    /// changes nothing, so a second ParentReady event gives the leader no more time.
     pub fn open(&mut self, first: Slot, now: MonoTime, block_time: Duration, standstill: Option<Slot>) {
         let window = window(first);
         if self.deadlines.range(window.clone()).next().is_some() {
@@ -34,8 +34,8 @@ impl Timers {
         }
     }
 
-    /// Gives each slot after `finalized` its full timeout from now, because a node that starts voting has received
-    /// little and is behind. The standstill extension is left out, since the other validators have already granted it.
+    /// Restarts the Skip timeouts after slot `finalized` when this node starts voting, as it may still lack the blocks.
+    /// They are not lengthened for a standstill, because the other validators have already waited that extra time.
     pub fn restart_timeouts(&mut self, finalized: Slot, now: MonoTime, block_time: Duration) {
         for (slot, deadline) in self.deadlines.range_mut(finalized.saturating_add(1)..) {
             let before = slot % NUM_CONSECUTIVE_LEADER_SLOTS;
@@ -80,8 +80,8 @@ impl Timers {
     }
 }
 
-/// Returns the time allowed for a block's delivery. In a standstill it grows by 5 % with each leader window, until it
-/// suffices for the slowest part of the network.
+/// Returns how long Votor waits for a block beyond the slot time before voting Skip. In a standstill this grows by 5 %
+/// per leader window, so that blocks eventually arrive in time even on a slow network.
 fn timeout(slot: Slot, standstill: Option<Slot>) -> Duration {
     let windows = standstill.map_or(0, |since| slot.saturating_sub(since) / NUM_CONSECUTIVE_LEADER_SLOTS);
     let mut timeout = DELTA_TIMEOUT;
@@ -94,8 +94,8 @@ fn timeout(slot: Slot, standstill: Option<Slot>) -> Duration {
     timeout
 }
 
-/// The time allowed for a block's delivery (agave-votor 4.4.0 common.rs: DELTA_TIMEOUT). In a standstill it grows up to
-/// a cap (timer_manager/timers.rs: MAX_TIMEOUT).
+/// How long Votor waits for a block beyond the slot time before voting Skip (agave-votor 4.4.0 common.rs:
+/// DELTA_TIMEOUT). In a standstill the wait grows up to `TIMEOUT_MAX` (timer_manager/timers.rs: MAX_TIMEOUT).
 const DELTA_TIMEOUT: Duration = Duration::from_millis(400);
 const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 

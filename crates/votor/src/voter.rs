@@ -27,13 +27,13 @@ use {
 #[doc(alias("Votor", "EventHandler"))]
 pub struct Voter<S> {
     root: Block,
-    /// A finalized and frozen block that becomes the root after we have decided our votes, which still earn a reward.
+    /// A finalized and frozen block whose rooting waits until we have voted on it, because that vote earns a reward.
     next_root: Option<Block>,
     pool: ConsensusPool<S>,
     blocks: Blocks,
     timers: Timers,
     standstill: Standstill,
-    /// The newest rooted blocks with their parents. A vote for them can still be rewarded.
+    /// The newest rooted blocks and their parents, kept so that after a takeover we can still cast rewarded votes.
     rooted: BTreeMap<Block, Block>,
     history: Option<OwnVoteHistory>,
     next_id: RecordId,
@@ -128,8 +128,8 @@ impl<S: Signatures> Voter<S> {
         self.root
     }
 
-    /// Returns the certificates of the highest finalized block: the fast one, or Notarize followed by Finalize. It is
-    /// empty until the first finalization after the start.
+    /// Returns the certificates of the highest finalized block: fast finalization, or notarization and finalization.
+    /// The list is empty until this process has seen a finalization.
     pub fn finality(&self) -> Vec<&Certificate<S>> {
         self.pool.finality()
     }
@@ -156,9 +156,9 @@ impl<S: Signatures> Voter<S> {
         parents.into_iter().min().filter(|_| self.pool.proofs.highest_ready() <= slot)
     }
 
-    /// Returns the highest slot in which an identity with a lost vote history may have voted. The previous voter must
-    /// have stopped, and this machine must have listened with its keys for ten seconds without voting. The result is
-    /// one leader window past those seen, because the previous voter may have had a certificate that we lack.
+    /// Returns the highest slot in which an identity whose vote history is lost may have voted. That is one leader
+    /// window past all slots seen, because a certificate that we lack may have let the previous voter get further. Call
+    /// it only after that voter has stopped, and this node has received votes under the identity for ten seconds.
     pub fn floor_without_record(&self) -> Slot {
         let seen = self.pool.highest_seen().max(self.blocks.slots().next_back().unwrap_or(0));
         window(seen).end().saturating_add(NUM_CONSECUTIVE_LEADER_SLOTS)
@@ -228,7 +228,7 @@ impl<S: Signatures> Voter<S> {
         }
     }
 
-    /// Handles an event of the pool, and returns the slot in which it may allow a vote.
+    /// Handles an event of the consensus pool, and returns the slot for which the voting rules must be checked again.
     fn learn(&mut self, now: MonoTime, events: PoolEvent, out: &mut Vec<Effect<S>>) -> Slot {
         match events {
             PoolEvent::Certified(block) => {
@@ -310,8 +310,8 @@ impl<S: Signatures> Voter<S> {
         }
     }
 
-    /// Returns the slot above which our votes must be resent. A finalized slot's certificates replace them, but a
-    /// restarted node has none, and may be the only one that saw the slot finalized.
+    /// Returns the slot above which our votes are resent: `finalized`, or the slot before it if we lack its
+    /// certificates, as after a restart. Peers may then still need our votes to finalize that slot themselves.
     fn resend_after(&self, finalized: Slot) -> Slot {
         if self.pool.certificates(finalized).is_empty() { finalized.saturating_sub(1) } else { finalized }
     }

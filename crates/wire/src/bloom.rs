@@ -157,8 +157,8 @@ pub struct FilterPlan {
 }
 
 impl FilterPlan {
-    /// Plans filters for `items` values, leaving `caller_bytes` of each packet for our contact info. It assumes at
-    /// least 65,536 values (MIN_NUM_BLOOM_ITEMS), because receivers reject fewer partitions than that gives.
+    /// Sizes pull request filters for `items` CRDS values, leaving `caller_bytes` per packet for our contact info. It
+    /// plans for at least `ITEMS_MIN` values, because fewer would give so few mask bits that peers reject the request.
     pub fn new(items: usize, caller_bytes: usize) -> Self {
         let room = PACKET_BYTES_MAX.saturating_sub(4 + caller_bytes);
         let mut bytes_max = room;
@@ -206,9 +206,9 @@ fn fnv1a(key: u64, bytes: &[u8]) -> u64 {
 
 const FALSE_RATE: f64 = 0.1;
 const KEYS: f64 = 8.0;
-/// The fewest values that filters are planned for (crds_gossip_pull.rs:MIN_NUM_BLOOM_ITEMS in release builds).
+/// The fewest CRDS values that pull filters are sized for (crds_gossip_pull.rs:MIN_NUM_BLOOM_ITEMS in release builds).
 const ITEMS_MIN: usize = 65_536;
-/// The fewest accepted mask bits, which follow from `ITEMS_MIN` (crds_gossip_pull.rs:MIN_PULL_REQUEST_MASK_BITS).
+/// The fewest mask bits that a pull request's filter may have (crds_gossip_pull.rs:MIN_PULL_REQUEST_MASK_BITS).
 pub const MASK_BITS_MIN: u32 = 6;
 
 #[cfg(test)]
@@ -222,7 +222,7 @@ mod tests {
         assert_eq!((ITEMS_MIN as f64 / per_filter).log2().ceil() as u32, MASK_BITS_MIN);
     }
 
-    /// solana-bloom's own test vectors (test_bloom_filter).
+    /// Bloom filters get the same numbers of bits and keys as in solana-bloom's test vectors (test_bloom_filter).
     #[test]
     fn shapes_are_agaves() {
         assert_eq!(BloomShape::for_items(0.0, 100), BloomShape { bits: 1, keys: 0 });

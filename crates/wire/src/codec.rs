@@ -1,5 +1,5 @@
 //! Reads and writes bincode 1.3's fixed-width little-endian encoding, and Solana's varints and `short_vec` lengths.
-//! `crates/audit` has its own parsers on purpose, so a format change must be made there too.
+//! `crates/audit` parses the same formats independently, so a format change must be made there too.
 
 use {
     crate::Reject,
@@ -20,7 +20,6 @@ impl From<ReadError> for Reject {
     }
 }
 
-/// An encoder for the format that `Reader` decodes.
 #[derive(Default)]
 pub(crate) struct Writer(pub Vec<u8>);
 
@@ -112,7 +111,7 @@ mod tests {
             prop_assert_eq!(input.finish(), Ok(()));
         }
 
-        /// Each value has only one accepted encoding, as solana-serde-varint and solana-short-vec require.
+        /// A varint is accepted only in its shortest encoding, as solana-serde-varint and solana-short-vec require.
         #[test]
         fn accepted_varints_are_canonical(bytes in proptest::collection::vec(any::<u8>(), 1..12)) {
             for bits in [16, 64] {

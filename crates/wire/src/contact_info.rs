@@ -59,7 +59,7 @@ pub struct Version {
     pub prerelease: Prerelease,
 }
 
-/// Our client id; ids from 8 on are unknown to agave and shown as such (solana-version/src/client_ids.rs).
+/// Tandem's client id in gossip. agave shows ids from 8 up as unknown clients (solana-version/src/client_ids.rs).
 pub const CLIENT_TANDEM: u16 = 84;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,13 +74,13 @@ struct SocketEntry {
 pub struct ContactInfo {
     pub pubkey: Pubkey,
     pub wallclock: UnixMillis,
-    /// The Unix time in microseconds at which this instance of the identity started. The later instance wins.
+    /// When this node began to use the identity, in Unix microseconds. Gossip prefers the contact info with the latest.
     pub outset: u64,
     pub shred_version: u16,
     pub version: Version,
     addrs: Vec<IpAddr>,
     sockets: Vec<SocketEntry>,
-    /// Raw type-length-value records. Agave 4.4.0 defines none; they are kept so that signatures still match.
+    /// Unparsed type-length-value extensions. agave 4.4.0 defines none, but dropping any would break the signature.
     extensions: Vec<(u8, Vec<u8>)>,
 }
 

@@ -110,7 +110,7 @@ impl CrdsValue {
         &self.data
     }
 
-    /// Returns the SHA-256 of the signature and data, which pull filters and tie-breaks use.
+    /// Returns the SHA-256 of the encoded value, which goes into pull filters and breaks ties between equal wallclocks.
     pub fn hash(&self) -> &Hash {
         &self.hash
     }
@@ -388,7 +388,7 @@ fn hash_of(bytes: &[u8]) -> Hash {
 /// Wallclocks and slots in CRDS values must be below these bounds (crds_data.rs:MAX_WALLCLOCK, MAX_SLOT).
 pub const WALLCLOCK_MAX: u64 = 1_000_000_000_000_000;
 pub const SLOT_MAX: u64 = 1_000_000_000_000_000;
-/// Votes are accepted below this index; agave itself uses 12 (crds_data.rs:OLD_MAX_VOTES, MAX_VOTES).
+/// The exclusive limit on a received CRDS vote's index (crds_data.rs:OLD_MAX_VOTES). agave publishes only 12 votes.
 const VOTE_INDEX_END: u8 = 32;
 pub const VOTE_INDEX_OWN_END: u8 = 12;
 pub const EPOCH_SLOTS_INDEX_END: u8 = 255;

@@ -127,7 +127,7 @@ fn listed(first_slot: Slot, num: u64, bits: &[u8], slot_min: Slot) -> Vec<Slot> 
         .collect()
 }
 
-/// One set must span fewer slots than this (epoch_slots.rs:MAX_SLOTS_PER_ENTRY).
+/// The exclusive limit on the slots that one `CompressedSlots` may span (epoch_slots.rs:MAX_SLOTS_PER_ENTRY).
 pub const SLOTS_MAX: u64 = 2048 * 8;
 /// The room for one slot set in a CRDS value, after the signature, tag, index, origin, count and wallclock.
 const ELEMENT_BYTES_MAX: usize = VALUE_BYTES_MAX - (64 + 4 + 1 + 32 + 8 + 8);

@@ -17,7 +17,7 @@ use {
 pub enum Protocol {
     /// A pull request with its filter and the caller's contact info.
     PullRequest(CrdsFilter, Arc<CrdsValue>),
-    /// A pull response. As in a push message, the sender's pubkey is unsigned and only a hint.
+    /// A pull response with its sender and CRDS values. No signature covers the sender's pubkey, so it may be forged.
     PullResponse(Pubkey, Vec<Arc<CrdsValue>>),
     PushMessage(Pubkey, Vec<Arc<CrdsValue>>),
     PruneMessage(PruneData),
@@ -81,7 +81,7 @@ impl Protocol {
 }
 
 impl PruneData {
-    /// Creates a prune message whose signature includes the domain prefix.
+    /// Creates a prune message, and signs its content with the prefix `PRUNE_DOMAIN`.
     pub fn signed(
         pubkey: Pubkey,
         prunes: Vec<Pubkey>,
@@ -94,7 +94,7 @@ impl PruneData {
         data
     }
 
-    /// Accepts a signature with or without the domain prefix, like agave's `PruneData::verify`. agave signs without.
+    /// Verifies the prune's signature. As in agave, it may cover the `PRUNE_DOMAIN` prefix or, like agave's own, not.
     pub fn verify(&self) -> bool {
         [false, true]
             .into_iter()
@@ -112,7 +112,7 @@ impl PruneData {
         out.0
     }
 
-    /// Reads a prune message, which must name the same sender before and inside its data.
+    /// Reads a prune message. The format has the sender's pubkey twice, and both copies must be equal.
     fn read(input: &mut Reader) -> Result<Self, Reject> {
         let (outer, pubkey) = (input.pubkey()?, input.pubkey()?);
         let prunes = input.list(32, Reader::pubkey)?;
@@ -173,7 +173,7 @@ fn write_pubkeys(pubkeys: &[Pubkey], out: &mut Writer) {
 pub const VALUES_BYTES_MAX: usize = PACKET_BYTES_MAX - 44;
 /// The most origins in one prune message (protocol.rs:MAX_PRUNE_DATA_NODES).
 pub const PRUNES_MAX: usize = 32;
-/// No CRDS value is smaller than its signature, tag and origin.
+/// A lower bound on the size of an encoded CRDS value: its signature, enum tag and origin pubkey.
 const VALUE_BYTES_MIN: usize = 64 + 4 + 32;
 const PRUNE_DOMAIN: &[u8] = b"\xffSOLANA_PRUNE_DATA";
 

@@ -78,7 +78,7 @@ impl Response {
 }
 
 pub const REQUEST_BYTES: usize = 4 + 16 + 1;
-/// The fixed size of a response (solana-net-utils: IP_ECHO_SERVER_RESPONSE_LENGTH).
+/// The fixed size of an ip echo response (solana-net-utils: IP_ECHO_SERVER_RESPONSE_LENGTH).
 pub const RESPONSE_BYTES: usize = 4 + 23;
 
 #[cfg(test)]

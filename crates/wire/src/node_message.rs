@@ -2,9 +2,9 @@
 
 use std::ops::Deref;
 
-/// The bytes to sign for a gossip or repair message. Only this crate can construct one, so a signer of this type cannot
-/// be made to sign a vote transaction or a FEC set's Merkle root. Pings and pongs also have 32 bytes, but a ping ends
-/// in 24 zeros, and a pong is a hash with its own domain.
+/// The bytes to sign for a gossip or repair message. Only this crate can construct one, so code that signs only this
+/// type cannot be made to sign a vote or a shred's Merkle root. Pings and pongs sign 32 bytes too, but cannot pass for
+/// such a root, because a ping's token ends in 24 zeros and a pong signs a hash with its own prefix.
 pub struct NodeMessage<'a>(&'a [u8]);
 
 impl<'a> NodeMessage<'a> {

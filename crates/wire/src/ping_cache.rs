@@ -1,5 +1,5 @@
-//! Tracks which nodes have answered a ping, so that a forged source address cannot make gossip or repair flood its
-//! owner. It follows solana-gossip-4.4.0/src/ping_pong.rs:PingCache.
+//! Tracks which nodes have answered a ping, so that requests with a forged source address cannot make gossip or repair
+//! flood a third party with responses. It follows solana-gossip-4.4.0/src/ping_pong.rs:PingCache.
 
 use {
     crate::ping::{Pong, pong_hash, token_of},
@@ -30,7 +30,8 @@ impl PingCache {
         Self { pinged: BTreeMap::new(), ponged: BTreeMap::new(), capacity }
     }
 
-    /// Returns whether `node` is verified, and asks for a ping after a quarter of `TTL` (agave's `PingCache::check`).
+    /// Returns whether `node` has answered a ping within `TTL`, and whether to ping it now, which is due if it has no
+    /// pong from the last quarter of `TTL` (agave's `PingCache::check`).
     pub fn check(&mut self, rng: &mut impl Rng, now: MonoTime, node: Node) -> Check {
         let age = self.ponged.get(&node).map(|at| now.since(*at));
         let verified = age.is_some_and(|age| age <= TTL);
@@ -72,7 +73,8 @@ fn insert_bounded<V>(map: &mut BTreeMap<Node, V>, capacity: usize, rng: &mut imp
 
 /// The time for which a pong is valid (agave's `GOSSIP_PING_CACHE_TTL` and `REPAIR_PING_CACHE_TTL`).
 const TTL: Duration = Duration::from_secs(1280);
-/// The least time between pings to a node. agave has 20 s in gossip and 2 s in repair, but a lost pong must be cheap.
+/// The least time between pings to one node. We use agave's 2 s of repair for gossip too, instead of its 20 s, so that
+/// a lost pong leaves a peer unverified only briefly.
 const PING_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

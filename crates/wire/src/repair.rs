@@ -29,7 +29,7 @@ pub struct RequestHeader {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RequestKind {
     WindowIndex { slot: Slot, shred_index: u64 },
-    /// A request for the peer's highest data shred of the slot, if it reaches `shred_index` or ends the slot.
+    /// A request for the peer's highest data shred of the slot, if its index is at least `shred_index` or it is last.
     HighestWindowIndex { slot: Slot, shred_index: u64 },
     /// A request for the highest shreds of this slot and of its ancestors.
     Orphan { slot: Slot },
@@ -193,7 +193,7 @@ impl RepairResponse {
         out.0
     }
 
-    /// Decodes a ping. Only its length tells it from a shred (agave's REPAIR_RESPONSE_SERIALIZED_PING_BYTES).
+    /// Decodes a repair server's ping. The caller tells it from a repaired shred by its length, `PING_RESPONSE_BYTES`.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "repair response");
         let response = match input.u32()? {
@@ -222,7 +222,7 @@ impl AncestorHashesResponse {
         out.0
     }
 
-    /// Decodes a response whose nonce was removed with `split_nonce`. A ping has no nonce.
+    /// Decodes an ancestor hashes response. Remove its nonce first with `split_nonce`, unless it is a ping.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reject> {
         let mut input = Reader::new(bytes, "ancestor hashes");
         let response = match input.u32()? {
@@ -284,7 +284,7 @@ fn write_after_signature(header: &RequestHeader, kind: &RequestKind, out: &mut W
 }
 
 const PONG_TAG: u32 = 7;
-/// The length of an encoded `RepairResponse::Ping`, by which the client tells it from a shred.
+/// The length of a repair server's ping, which tells it from a shred (agave's REPAIR_RESPONSE_SERIALIZED_PING_BYTES).
 pub const PING_RESPONSE_BYTES: usize = 4 + 32 + 32 + 64;
 /// The most ancestors in one response (serve_repair.rs:MAX_ANCESTOR_RESPONSES).
 pub const ANCESTORS_MAX: usize = 30;
@@ -302,7 +302,7 @@ mod tests {
         RequestHeader { sender: sender.pubkey(), recipient, timestamp: UnixMillis(0x0102), nonce: 0x0a0b }
     }
 
-    /// A request holds the tag, signature, sender, recipient, timestamp, nonce, slot and index, in this order.
+    /// An encoded repair request has the tag, signature, sender, recipient, timestamp, nonce, slot and index, in order.
     #[test]
     fn layout() {
         let me = Keypair::new_from_array([1; 32]);

@@ -29,7 +29,7 @@ pub struct SavedTower {
     pub last_timestamp: BlockTimestamp,
 }
 
-/// The vote state (vote_state_1_14_11.rs). A tower uses only the votes and the root; the rest is preserved as read.
+/// The vote state in a tower file (vote_state_1_14_11.rs). Only its votes and root are used; the rest is kept as read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TowerVoteState {
     pub node_pubkey: Pubkey,
@@ -316,7 +316,7 @@ mod tests {
         tandem_types::{Keypair, Signer},
     };
 
-    /// A copy of agave's type on top of the SDK's serde code, as the reference for the encoding.
+    /// A serde copy of agave's `SavedTowerVersions`, against which the tests compare our tower file encoding.
     #[derive(Serialize, Deserialize)]
     enum OracleVersions {
         V1_17_14(()),

@@ -100,7 +100,7 @@ struct VoteParts {
 }
 
 impl VoteParts {
-    /// Parses a vote instruction. Also returns the voter's account position, which in `Vote` follows two sysvars.
+    /// Parses a vote instruction's data, and returns it with the authorized voter's index among its accounts.
     fn of_instruction(data: &[u8]) -> Result<(Self, usize), Reject> {
         // Trailing bytes are allowed, as in agave's limited_deserialize.
         let options =
@@ -119,7 +119,7 @@ impl VoteParts {
         }
     }
 
-    /// Converts a legacy list of slots. Each slot gets one confirmation for itself and one for each later slot.
+    /// Converts a legacy `Vote`, which lists only slots. The nth slot from the end gets n confirmations.
     fn of_slots(vote: solana_vote_interface::state::Vote, switch: bool) -> Self {
         let count = vote.slots.len();
         let lockouts = vote.slots.iter().enumerate().map(|(at, slot)| (*slot, (count - at) as u32)).collect();

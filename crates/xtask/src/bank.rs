@@ -1,5 +1,5 @@
-//! `cargo xtask bank` checks that each bug planted in the bank is detected, either by the test chains verified against
-//! agave (`crates/conformance`) or by the unit test that `crates/bank/planted.toml` names.
+//! `cargo xtask bank` is mutation testing: it plants deliberate bugs in the bank, and checks that each one fails the
+//! block replay tests of `crates/conformance` or the unit test that `crates/bank/planted.toml` names.
 
 use {
     crate::{planted, sim::PlantedBuild, tidy},

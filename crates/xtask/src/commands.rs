@@ -1,5 +1,5 @@
-//! Checks that our scripts pass `--ignore-rust-version` to cargo. The execution engine's crates ask for a newer
-//! compiler than they need, and cargo refuses them without the flag.
+//! Checks that our scripts pass `--ignore-rust-version` to cargo. The agave crates that we link declare a newer minimum
+//! Rust version than they need, so cargo refuses to build them without the flag.
 
 use {
     anyhow::{Context, Result},

@@ -1,10 +1,10 @@
-//! Checks that comments fit the line, that doc comments open with their subject, and that public functions have one.
+//! Lints comments: they must fit in 120 columns, doc comments must name their subject, and each `pub fn` needs one.
 
 use crate::sources::Source;
 
 /// The widest allowed comment line. rustfmt wraps code at this width, but leaves comments alone.
 const COLUMNS_MAX: usize = 120;
-/// The openings of a doc comment that leave the reader to guess its subject.
+/// The words that a doc comment must not start with, because they leave the reader to guess its subject.
 const OPENINGS: [&str; 7] = ["What", "Who", "Whose", "Whoever", "Of", "As", "The same"];
 
 /// Reports comments that are too wide, doc comments that open without a subject, and undocumented public functions.

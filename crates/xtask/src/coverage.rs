@@ -1,6 +1,6 @@
 //! `cargo xtask sim --coverage` measures how many lines of the failover code the simulator runs.
 //!
-//! Cargo uses this program as the compiler wrapper of the workspace's crates, so dependencies are not rebuilt.
+//! xtask acts as cargo's rustc wrapper to instrument only the workspace's crates, so dependencies are not rebuilt.
 //! `cargo-llvm-cov` works the same way, but would be one more tool to install.
 
 use {

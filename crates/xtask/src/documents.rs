@@ -8,7 +8,7 @@ use {
     },
 };
 
-/// The documents whose paths in backticks must exist. The book is left out, because it names operators' files too.
+/// The documents whose backticked paths must exist in the repository. The operator's manual names outside files too.
 const MAPS: [&str; 6] = [
     "CONTRIBUTING.md",
     "docs/ARCHITECTURE.md",

@@ -55,7 +55,7 @@ pub fn run(args: &Args) -> Result<()> {
     }
 }
 
-/// Accepts only a complete version, because cargo would take `4.4` for any release with that prefix.
+/// Validates an agave version argument. It needs all three numbers, as cargo would read `4.4` as any 4.4 release.
 fn release(text: &str) -> Result<String> {
     let (numbers, prerelease) = text.split_once('-').map_or((text, None), |(numbers, rest)| (numbers, Some(rest)));
     let is_number = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_digit());

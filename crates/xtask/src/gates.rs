@@ -21,7 +21,7 @@ use {
 pub const FILE: &str = "crates/bank/gates.toml";
 const TYPES: &str = "crates/types/src/lib.rs";
 
-/// The sections of `gates.toml`, each of which maps gate names to ids. The file explains the sections.
+/// The content of `gates.toml`: feature gate names and ids, grouped by who implements them. See that file's comments.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct GateSections {

@@ -1,4 +1,4 @@
-//! Checks that no stages block on each other's links (bounded channels) in a cycle, which would deadlock when full.
+//! Checks that the blocking channels between pipeline stages form no cycle, which would deadlock once they are full.
 
 use {
     anyhow::{Context, Result, ensure},
@@ -25,7 +25,7 @@ fn depends_on_stream(text: &str) -> Option<String> {
     Some(format!("{TOPOLOGY}: `{}` lets a stage depend on the stream", end.trim()))
 }
 
-/// Returns, for each stage, the stages that it can block on according to the tables `links!` and `outs!`.
+/// Parses the node's `topology.rs`, and maps each stage to the stages whose full input channel can block it.
 fn waits(text: &str) -> Result<BTreeMap<&str, BTreeSet<&str>>> {
     let table = |name: &str| {
         let begin = format!("\n{name}! {{\n");

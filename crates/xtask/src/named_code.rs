@@ -6,7 +6,7 @@ use {
     std::{collections::BTreeSet, fs, path::Path},
 };
 
-/// Reports each module or test that a file lists by name but that is gone, and each such file that yields no names.
+/// Reports stale module and test names in log filters, test filters and similar lists, and lists that parse as empty.
 pub fn check(root: &Path, sources: &[Source]) -> Result<Vec<String>> {
     let modules = BTreeSet::from_iter(sources.iter().map(module_path));
     let mut breaches = Vec::new();

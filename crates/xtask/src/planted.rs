@@ -21,7 +21,7 @@ struct PlantedBugs {
     tested: Vec<TestedBug>,
 }
 
-/// A planted bug that a test must detect instead of the simulator.
+/// A deliberately planted bug, with the unit test that must fail when the bug is enabled.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TestedBug {
@@ -31,8 +31,8 @@ pub struct TestedBug {
 }
 
 impl TestedBug {
-    /// Returns the test target that has the package's unit tests in the scratch workspace. Cargo can build a named
-    /// target with the features of the whole workspace, whereas `--package` would compile dependencies again.
+    /// Returns the name of an extra cargo target that runs this package's unit tests in the copy with planted bugs.
+    /// Selecting the tests with `--package` instead would change cargo's features, and so rebuild dependencies.
     pub fn target(&self) -> String {
         format!("planted_{}", self.package.replace('-', "_"))
     }
@@ -44,12 +44,12 @@ impl TestedBug {
 struct Bug {
     file: PathBuf,
     before: String,
-    /// The replacement for `before`, in which `mutant("name")` switches each bug on.
+    /// The code that replaces `before`. Each bug in it is guarded by `mutant("name")`, so it can be enabled alone.
     after: String,
 }
 
 const BUGS: &str = "crates/sim/planted/bugs.toml";
-/// The file of planted bank bugs that the recorded conformance chains must detect.
+/// The file that defines deliberate bugs in the bank, which the replay tests of `crates/conformance` must detect.
 const BUGS_OF_THE_BANK: &str = "crates/conformance/planted.toml";
 /// The file of bugs planted in feature-gated code, each with a unit test that must detect it.
 const BUGS_OF_THE_GATES: &str = "crates/bank/planted.toml";
@@ -58,7 +58,7 @@ const TYPES: &str = "crates/types/src/lib.rs";
 const MANIFEST: &str = "Cargo.toml";
 const LOCK: &str = "Cargo.lock";
 
-/// Checks that the code that each bug replaces still exists, and that each bug's name is listed.
+/// Checks that each planted bug's patch still applies, and that the simulator or a test is assigned to detect it.
 pub fn check(root: &Path) -> Result<Vec<String>> {
     let PlantedBugs { bug: bugs, tested } = load(root, BUGS)?;
     let mut breaches = Vec::new();
@@ -86,8 +86,8 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
     Ok(breaches)
 }
 
-/// Copies the workspace to a folder below `target` and plants all bugs there, each behind its name. Each package of
-/// `tested` gets the target `TestedBug::target`, which has its unit tests.
+/// Copies the workspace to a folder below `target` and patches in all planted bugs, each disabled until selected by
+/// name. Each package in `tested` gets an extra cargo target for its unit tests, named by `TestedBug::target`.
 pub fn scratch(root: &Path, target: &Path, tested: &[TestedBug]) -> Result<PathBuf> {
     let copy = target.join("planted");
     let folders = layers::folders(root)?;
@@ -158,12 +158,12 @@ pub fn of_the_gates(root: &Path) -> Result<Vec<TestedBug>> {
     Ok(load(root, BUGS_OF_THE_GATES)?.tested)
 }
 
-/// Returns the failover bugs that tests must detect.
+/// Returns the bugs planted in the failover code that a unit test must detect instead of the simulator.
 pub fn tested(root: &Path) -> Result<Vec<TestedBug>> {
     Ok(load(root, BUGS)?.tested)
 }
 
-/// Returns the names of the bugs that the chains of `crates/conformance` must detect.
+/// Returns the names of the bugs planted in the bank that the block replay tests of `crates/conformance` must detect.
 pub fn of_the_bank(root: &Path) -> Result<BTreeSet<String>> {
     Ok(load(root, BUGS_OF_THE_BANK)?.bug.iter().flat_map(|bug| asked_for(&bug.after)).collect())
 }

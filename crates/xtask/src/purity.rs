@@ -1,4 +1,4 @@
-//! Checks that the crates of layers 0 to 2 use no clock, thread, entropy, file, socket, environment or global state.
+//! Keeps the crates of the three lowest dependency layers deterministic: no clocks, threads, entropy, I/O or globals.
 
 use crate::{layers::Table, sources::Source};
 
@@ -27,7 +27,7 @@ const FORBIDDEN: [(&str, &str); 22] = [
     ("Atomic", "state beside its machines"),
 ];
 
-/// The files of pure crates that may use threads or global caches, each with the allowed word. None changes a result.
+/// Exceptions to the ban on threads and global state, as a file and the word it may use. Results stay deterministic.
 const ALLOWED: [(&str, &str); 12] = [
     ("crates/ed25519/src/equations.rs", "LazyLock"),
     // The switch between SIMD and portable code changes no result either.

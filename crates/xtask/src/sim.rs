@@ -116,7 +116,7 @@ pub(crate) struct PlantedBuild {
 }
 
 impl PlantedBuild {
-    /// Builds the unit tests that `tested` names, and the targets that the cargo options `targets` select.
+    /// Builds the workspace copy with planted bugs: the unit tests in `tested`, and what the flags `targets` select.
     pub(crate) fn new(root: &Path, tested: &[TestedBug], targets: &[&str]) -> anyhow::Result<Self> {
         let target = target(root)?;
         let manifest = planted::scratch(root, &target, tested)?.join("Cargo.toml");
@@ -139,7 +139,7 @@ impl PlantedBuild {
         Ok(Command::new(found.with_context(|| format!("cargo has built no executable for {target}"))?))
     }
 
-    /// Returns whether the one test that `arguments` select in `target` passes with `bug`. An empty name plants none.
+    /// Runs one test of the executable `target` with the planted `bug` (none if empty), and returns whether it passes.
     pub(crate) fn passes(&self, target: &str, arguments: &[&str], bug: &str) -> anyhow::Result<bool> {
         let mut command = self.command(target)?;
         // A property test that fails would otherwise save its case in the checkout.

@@ -1,12 +1,13 @@
-//! Checks that only one crate signs, and that each type that proves a vote store write is constructed in one place.
+//! Checks two rules that prevent unrecorded votes: only one crate signs with the node's keys, and each type that stands
+//! for a completed vote store write is constructed in only one place.
 
 use crate::sources::Source;
 
-/// The types that only one place may construct, so that a value proves that its checks ran.
+/// The types whose values prove a write to the vote store. Each may be constructed in one place, so none is forged.
 const MADE_ONCE: [&str; 5] =
     ["RecordedTowerVote", "RecordedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
 
-/// The paths whose code may sign. Only the first uses the node's keys, and the others use throwaway keys.
+/// The source paths that may create signatures. Only `crates/identity` has the node's keys; the rest use dummy keys.
 const SIGNERS: [&str; 7] = [
     "crates/identity/src/",
     "crates/admin/src/store_inspector/rehearse.rs",

@@ -60,8 +60,7 @@ pub fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Returns the workspace in which `cargo xtask` was called. The program may have been built in another copy of the
-/// tree.
+/// Returns the root of the checkout in which `cargo xtask` runs, which may not be the one it was compiled in.
 pub fn root() -> Result<PathBuf> {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Ok(PathBuf::from(here).join("../..").canonicalize()?)

@@ -34,8 +34,8 @@ pub fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Returns cargo's flags for the crate's tests. The validator is always selected: it adds no library, but makes cargo
-/// choose the workspace's features, so that every dependency is shared with other builds.
+/// Returns the cargo flags that select a crate's tests. They also select the validator package, which makes cargo
+/// enable the same dependency features as in a workspace build, so that no dependency is compiled again.
 fn selection(root: &Path, given: &str, all: bool) -> Result<Vec<String>> {
     let name = given.trim_end_matches('/').trim_start_matches("crates/").trim_start_matches("tandem-");
     let folder = [root.join("crates").join(name), root.join(name)].into_iter().find(|it| it.join("src").is_dir());

@@ -5,7 +5,7 @@ use {
     std::collections::{BTreeMap, BTreeSet},
 };
 
-/// The items that may be unused for now, each with the reason. An entry that is used or gone is reported too.
+/// The public items that are allowed to be unused, each with a reason. The lint reports entries that become stale.
 const KNOWN: [(&str, &str); 0] = [];
 
 const ITEMS: [&str; 9] = [
@@ -20,7 +20,7 @@ const ITEMS: [&str; 9] = [
     "pub static ",
 ];
 
-/// Reports each public item that only its own crate's tests use, or nothing.
+/// Reports each public item that is unused, or is used only by its own crate's tests.
 pub fn check(sources: &[Source]) -> Vec<String> {
     breaches(sources, &KNOWN.map(|(name, _)| name))
 }

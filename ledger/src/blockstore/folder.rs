@@ -18,7 +18,7 @@ pub(super) fn lock_folder(dir: &Path) -> Result<File, BlockstoreError> {
     Ok(file)
 }
 
-/// Takes a shared lock on the ledger folder to keep writers out. Without a lock file there is no writer, and no lock.
+/// Takes a shared lock on the ledger folder to keep writers out. Returns `None` if no writer has made a lock file.
 pub(crate) fn lock_folder_shared(dir: &Path) -> Result<Option<File>, BlockstoreError> {
     let path = dir.join(LOCK_FILE);
     match File::open(&path) {

@@ -24,7 +24,7 @@ impl Blockstore {
         self.add(Fact::Abandoned(slot))
     }
 
-    /// Removes all slots below `slot`, and returns their number. The highest root stays marked.
+    /// Removes all slots below `slot`, and returns their number. The highest root's slot number is never forgotten.
     pub fn purge_below(&mut self, slot: Slot) -> Result<usize, BlockstoreError> {
         self.shared.slots_in(..slot).into_iter().try_for_each(|old| slot_file::remove(&self.shared.dir, old))?;
         Ok(self.forget_below(slot)?.len())

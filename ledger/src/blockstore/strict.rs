@@ -18,8 +18,8 @@ impl Blockstore {
         source != Source::Own && !self.refetched.contains(&slot) && self.strict_from.is_some_and(|from| slot >= from)
     }
 
-    /// Marks the slot dead if an insert found an invalid FEC set, unless it is dead already. The caller holds the
-    /// slot's lock and has not written the shreds yet, so they are never seen without the mark, even after a crash.
+    /// Marks the slot dead if an insert found an invalid FEC set. Call it under the slot's lock and before writing the
+    /// shreds, so that no reader finds them in a slot that is not marked dead, even after a crash.
     pub(super) fn mark_dead_if_invalid(
         &mut self,
         slot: Slot,

@@ -1,4 +1,4 @@
-//! Tests that any flipped bit or truncation in a ledger file is reported or harmless, and that checking writes nothing.
+//! Tests that a ledger check reports each flipped bit or truncation that affects stored data, and modifies no file.
 
 use {super::*, std::collections::BTreeMap, std::path::PathBuf};
 
@@ -21,7 +21,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         .collect()
 }
 
-/// Returns what the ledger holds of each root, or the damage that a check of the whole ledger reports.
+/// Checks the whole ledger in `dir`. Returns each root's bank hash and entries as text, or the first damage found.
 fn check(dir: &Path) -> Result<Vec<String>, String> {
     let blockstore = ReadOnlyBlockstore::open(dir).map_err(|error| error.to_string())?;
     if let Some(damage) = blockstore.journal_damage() {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A power cut can keep the root marks but lose some shreds of the rooted blocks.
+/// After `replay_from`, the blockstore accepts shreds of rooted slots again, because a power cut may have lost them.
 #[test]
 fn blocks_of_a_root_gone_back_to_are_accepted_again() {
     for limit in [None, Some(Limit { shreds_max: 64, slots_min: 1 })] {
@@ -60,7 +60,7 @@ fn damaged_records_are_missing_and_can_be_repaired() {
     }
 }
 
-/// Flips a bit inside the records of these shreds.
+/// Corrupts the data shreds with these indices in the slot file at `path`, by flipping one bit in each.
 fn damage(path: &Path, indices: &[usize]) {
     let mut bytes = fs::read(path).unwrap();
     for index in indices {

@@ -29,7 +29,7 @@ fn code_alone_gives_the_whole_set() {
     run.assert_holds(10, &made);
 }
 
-/// Recovery runs after the whole batch, which may hold more coding shreds than the FEC set needs.
+/// Once a FEC set has the 32 shreds that recovery needs, further coding shreds in the same batch are dropped.
 #[test]
 fn a_set_that_is_due_takes_no_more_code() {
     let mut run = Run::new();

@@ -14,7 +14,7 @@ fn strict_run() -> Run {
     run
 }
 
-/// Returns the data and coding shreds of each of a block's three FEC sets. Number `faulty` has the fault.
+/// Returns the shreds of a block's three FEC sets, with the SIMD-0504 violation `fault` in the set at index `faulty`.
 fn faulty_block(slot: Slot, faulty: u32, fault: Fault) -> Vec<Vec<Shred>> {
     let shredder = Shredder::new(slot, slot - 3, testing::VERSION, 1).unwrap();
     let mut cursor = Cursor::start(BlockId::default());
@@ -34,7 +34,7 @@ fn select(block: &[Vec<Shred>], places: impl Iterator<Item = usize> + Clone) -> 
     block.iter().flat_map(|set| places.clone().map(|place| set[place].clone())).collect()
 }
 
-/// Returns whether the fault moves a data shred out of its FEC set, so that data shreds alone never complete it.
+/// Returns whether `fault` changes a data shred's slot or FEC set index, so that its real FEC set lacks that shred.
 fn loses_a_data_shred(fault: Fault) -> bool {
     matches!(fault, Fault::Slot(place) | Fault::SetIndex(place) if place < 32)
 }

@@ -1,4 +1,4 @@
-//! UpdateParent markers are found and checked whatever the order of the shreds.
+//! Tests that the blockstore finds and validates a block's UpdateParent markers in whatever order its shreds arrive.
 
 use {
     super::*,
@@ -97,7 +97,8 @@ fn nothing_after_a_marker_is_replayed_while_a_shred_before_it_is_missing() {
     assert_eq!(run.insert([late]).slots[0].components, 2);
 }
 
-/// Any user can put an UpdateParent marker's bytes into a transaction, and so at the start of a FEC set.
+/// Bytes that look like an UpdateParent marker at the start of a FEC set are ignored if they are in the middle of an
+/// entry batch, because any user could put them there with a transaction.
 #[test]
 fn the_bytes_of_a_marker_inside_a_component_are_no_marker() {
     let first_set: usize = block(8, &[vec![1; 100_000], batch(0)])[..32].iter().map(|shred| shred.data().len()).sum();

@@ -83,11 +83,11 @@ fn bytes(account: &Option<AccountSharedData>) -> usize {
     account.as_ref().map_or(0, |account| account.data().len())
 }
 
-/// Accounts that are loaded and encoded one by one while the response is written, as a hundred may take a gigabyte.
+/// Accounts that are loaded and encoded one at a time as the response is written, since 100 at once could take 1 GB.
 pub(super) struct LazyAccounts {
     pub bank: PinnedBank,
     pub keys: Vec<Pubkey>,
-    /// The results of a simulation, which are shown in place of the bank's accounts.
+    /// The accounts as a simulated transaction left them, which the response shows instead of the bank's values.
     pub changed: Vec<(Pubkey, Option<AccountSharedData>)>,
     pub encoding: UiAccountEncoding,
     pub slice: Option<UiDataSliceConfig>,
@@ -167,7 +167,8 @@ pub fn matches(filter: &RpcFilterType, account: &AccountSharedData) -> bool {
     }
 }
 
-/// Returns the wanted accounts of a program, sorted by address. Token accounts that cannot be parsed are left out.
+/// Scans for the accounts in `selection` that pass `is_wanted`, and returns them encoded and sorted by address. With
+/// `jsonParsed`, token accounts that cannot be parsed are left out.
 pub fn find(
     scan: &Scan<'_>,
     bank: &Bank,
@@ -273,7 +274,8 @@ pub fn show(
     encode_ui_account(key, account, encoding, None, slice)
 }
 
-/// Returns the account in a form that the linked account decoder parses correctly, or `None` if it has that form.
+/// Returns a rewritten copy of an account that agave's `jsonParsed` decoder would misread, or `None` for any other.
+/// This affects ProgramData without an upgrade authority, and vote accounts newer than version 4.
 fn substitute_for_parsing(account: &AccountSharedData) -> Option<AccountSharedData> {
     // ProgramData (tag 3) without an upgrade authority. Its code begins at byte 45, and the decoder looks at byte 13.
     if bpf_loader_upgradeable::check_id(account.owner())
@@ -287,8 +289,9 @@ fn substitute_for_parsing(account: &AccountSharedData) -> Option<AccountSharedDa
     VoteAccount::parse(account).ok()?.to_v4()
 }
 
-/// The limits on filters and data size (agave's MAX_GET_PROGRAM_ACCOUNT_FILTERS and MAX_PERMITTED_DATA_LENGTH).
+/// The most filters in one `getProgramAccounts` call (agave's MAX_GET_PROGRAM_ACCOUNT_FILTERS).
 const FILTERS_MAX: usize = 4;
+/// The largest size of an account's data (agave's MAX_PERMITTED_DATA_LENGTH).
 const ACCOUNT_BYTES_MAX: usize = 10 * 1024 * 1024;
 /// The minimum JSON size of an account with its address, excluding the account's data.
 const KEYED_BYTES_MIN: usize = 160;

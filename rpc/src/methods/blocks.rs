@@ -115,8 +115,9 @@ fn prioritization_fees(context: &Context, keys: &[Pubkey]) -> Vec<RpcPrioritizat
     fees
 }
 
-/// The widest slot range of `getBlocks` (agave request.rs: MAX_GET_CONFIRMED_BLOCKS_RANGE). The next limits are from
-/// rpc.rs: MAX_TX_ACCOUNT_LOCKS and prioritization_fee_cache.rs: MAX_NUM_RECENT_BLOCKS.
+/// The widest slot range of `getBlocks` (agave request.rs: MAX_GET_CONFIRMED_BLOCKS_RANGE).
 const BLOCKS_RANGE_MAX: u64 = 500_000;
+/// The most addresses in one `getRecentPrioritizationFees` call (agave rpc.rs: MAX_TX_ACCOUNT_LOCKS).
 const ACCOUNT_LOCKS_MAX: usize = 128;
+/// The most blocks that `getRecentPrioritizationFees` reports (prioritization_fee_cache.rs: MAX_NUM_RECENT_BLOCKS).
 const FEE_BLOCKS: usize = 150;

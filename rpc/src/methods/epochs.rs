@@ -175,7 +175,7 @@ fn vote_account(
     }
 }
 
-/// An element of the answer to `getInflationReward`, with the field that agave 4.5 adds.
+/// One element of the response to `getInflationReward`, with the `blockRewardAmount` field that agave 4.5 adds.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct InflationReward {
@@ -194,7 +194,7 @@ struct Payment {
     revenue: u64,
 }
 
-/// Finds an epoch's rewards. The next epoch's first block pays commissions, and the following blocks pay stakes.
+/// Serves `getInflationReward` from the next epoch's blocks: its first pays vote accounts, and later ones pay stakes.
 fn inflation_rewards(
     context: &Context,
     addresses: &[Pubkey],
@@ -268,8 +268,9 @@ fn payment(slot: Slot, rewards: &[(Pubkey, RewardInfo)], address: &Pubkey, types
     Some(Payment { slot, entry: inflation.or(revenue)?, inflation: lamports(inflation), revenue: lamports(revenue) })
 }
 
-/// The RPC limits of agave's request.rs: DELINQUENT_VALIDATOR_SLOT_DISTANCE, MAX_GET_SLOT_LEADERS,
-/// MAX_GET_INFLATION_REWARD_ADDRESSES, MAX_RPC_VOTE_ACCOUNT_INFO_EPOCH_CREDITS_HISTORY.
+/// How many slots a validator's last vote may lag before `getVoteAccounts` lists it as delinquent. This and the next
+/// three limits are from agave's request.rs: DELINQUENT_VALIDATOR_SLOT_DISTANCE, MAX_GET_SLOT_LEADERS,
+/// MAX_GET_INFLATION_REWARD_ADDRESSES and MAX_RPC_VOTE_ACCOUNT_INFO_EPOCH_CREDITS_HISTORY.
 const DELINQUENT_SLOT_DISTANCE: u64 = 128;
 const SLOT_LEADERS_MAX: u64 = 5000;
 const REWARDED_MAX: usize = 32;

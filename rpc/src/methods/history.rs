@@ -142,7 +142,7 @@ fn signatures_for_address(
 
 type Position = (Slot, usize);
 
-/// Narrows a range of transaction positions by `before` and `until`, as `signatures_for_address` does in memory.
+/// Narrows a range of (slot, index in block) positions to the `before` and `until` of `getSignaturesForAddress`.
 fn within(places: Range<Position>, before: Option<Position>, until: Option<Position>) -> Range<Position> {
     let end = before.map_or(places.end, |before| before.min(places.end));
     let start = match (until, before) {
@@ -173,7 +173,7 @@ fn index_in_block(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(u32::MAX)
 }
 
-/// The most signatures in one call (agave request.rs: MAX_GET_SIGNATURE_STATUSES_QUERY_ITEMS and
-/// MAX_GET_CONFIRMED_SIGNATURES_FOR_ADDRESS2_LIMIT).
+/// The most signatures in one `getSignatureStatuses` call (agave request.rs: MAX_GET_SIGNATURE_STATUSES_QUERY_ITEMS).
 const STATUSES_MAX: usize = 256;
+/// The most results of `getSignaturesForAddress` (agave request.rs: MAX_GET_CONFIRMED_SIGNATURES_FOR_ADDRESS2_LIMIT).
 const SIGNATURES_MAX: usize = 1000;

@@ -27,7 +27,7 @@ pub fn register(table: &mut MethodTable) {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Config {
-    /// The only validator to list. The total stake still covers all validators.
+    /// If set, the response lists only the validator with this identity. Its total stake still covers all validators.
     identity: Option<String>,
     min_context_slot: Option<Slot>,
 }

@@ -107,8 +107,8 @@ fn largest_holders(
     Ok(with_context(bank, largest.descending().map(holder).collect()))
 }
 
-/// Serves `getTokenAccountsByOwner` and `getTokenAccountsByDelegate`. `found_by` picks the secondary index that agave
-/// would use for the wallet and mint, and `is_of` matches account data with the wallet.
+/// Serves `getTokenAccountsByOwner` and `getTokenAccountsByDelegate`. `found_by` picks agave's secondary index for the
+/// requested wallet and mint. `is_of` tests whether the wallet is a token account's owner or delegate.
 fn token_accounts(
     context: &Context,
     scan: &Scan<'_>,
@@ -162,8 +162,9 @@ pub fn show(bank: &Bank, key: &Pubkey, account: &AccountSharedData) -> UiAccount
     encode_ui_account(key, account, UiAccountEncoding::JsonParsed, data, None)
 }
 
-/// Returns the token index and key that agave would use for these filters. A key must have 32 bytes, and an added
-/// filter excludes uninitialized accounts (rpc.rs: get_spl_token_owner_filter, get_spl_token_mint_filter).
+/// Returns the secondary index and key for `getProgramAccounts` filters that select token accounts by owner or mint,
+/// and then adds a filter that excludes uninitialized accounts. Fails if that owner or mint is not 32 bytes long
+/// (rpc.rs: get_spl_token_owner_filter, get_spl_token_mint_filter).
 pub fn refine(program: &Pubkey, filters: &mut Vec<RpcFilterType>) -> Reply<Option<(IndexKind, Pubkey)>> {
     if !is_token_program(program) {
         return Ok(None);
@@ -246,11 +247,11 @@ fn key_at(data: &[u8], offset: usize) -> Option<&[u8; 32]> {
     data.get(offset..)?.first_chunk()
 }
 
-/// The account layout of both token programs: mint, owner at 32, amount, and delegate (4-byte tag, key) at 72.
 const PUBKEY_BYTES: usize = 32;
 const ACCOUNT_BYTES: usize = 165;
 const OWNER_OFFSET: usize = 32;
+/// The offset of the delegate (a 4-byte option tag, then the key) in an SPL Token or Token-2022 account.
 const DELEGATE_OFFSET: usize = 72;
-/// The mint of wrapped SOL, whose account may not exist.
+/// The mint of wrapped SOL. It is handled specially, because a cluster need not have an account for it.
 const NATIVE_MINT: Pubkey = Pubkey::from_str_const("So11111111111111111111111111111111111111112");
 const NATIVE_DECIMALS: u8 = 9;

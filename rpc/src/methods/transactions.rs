@@ -102,7 +102,8 @@ pub fn latest_blockhash(bank: &Bank) -> RpcBlockhash {
     }
 }
 
-/// Returns the last valid block height of `blockhash`. An unknown one may be a nonce or new, so it counts as fresh.
+/// Returns the last block height at which a transaction with `blockhash` can land. A hash that the bank does not know
+/// gets a full lifetime from now, because it may be a durable nonce or belong to a newer block.
 fn last_valid_block_height(bank: &Bank, blockhash: &Hash) -> u64 {
     let fresh = bank.block_height().saturating_add(BLOCKHASH_AGE_MAX);
     bank.blockhash_last_valid_block_height(blockhash).unwrap_or(fresh)
@@ -157,7 +158,8 @@ fn send(context: &Context, text: &str, config: RpcSendTransactionConfig) -> Repl
     )
 }
 
-/// Sanitizes a transaction. The inner error is `AccountLoadedTwice`, which clients expect as a simulation error.
+/// Sanitizes a transaction. A failure is an RPC error, except for `AccountLoadedTwice`, which is returned in the inner
+/// result because clients expect it as a simulation error.
 fn prepare(bank: &Bank, transaction: VersionedTransaction) -> Reply<Result<PreparedTx, TransactionError>> {
     match bank.prepare(transaction, VerifyMode::Done) {
         Err(error) if error != TransactionError::AccountLoadedTwice => {

@@ -1,5 +1,5 @@
-//! The connection of one WebSocket. A notifier writes its shared frames directly to an idle socket. The connection's
-//! task writes only the backlog, because waking a thousand tasks for one short message each takes 40 % longer.
+//! The sending side of one WebSocket. The task that produces a notification writes it straight to each idle socket,
+//! because waking a thousand per-connection tasks instead takes 40 % longer. Those tasks write only what had to queue.
 
 use {
     super::{Channel, Count, lock},
@@ -26,12 +26,12 @@ struct State {
     rest: Bytes,
     waiting: VecDeque<Frames>,
     channels: HashMap<u64, (Arc<Channel>, Count)>,
-    /// The waker of the connection's task while it is idle. Only then may notifiers write directly.
+    /// The waker of the connection's task while that is idle. Only then may other tasks write to the socket directly.
     idle: Option<Waker>,
     is_lost: bool,
 }
 
-/// The WebSocket frames of one subscription's notifications. They expire if the client falls too far behind.
+/// A weak reference to one subscription's encoded notifications, which are freed if the client lags too far.
 #[derive(Clone)]
 pub struct Frames {
     pub subscription: u64,
@@ -52,7 +52,7 @@ impl Connection {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Writes or queues notifications. As in agave, a slow client is disconnected, because a silent gap would be worse.
+    /// Writes or queues notifications. As in agave, a client that lags too far is disconnected, so it notices the loss.
     pub fn notify(&self, batch: Frames) {
         let mut state = lock(&self.0);
         let state = &mut *state;
@@ -71,7 +71,7 @@ impl Connection {
         }
     }
 
-    /// Makes notifications queue until the next `idle`, so that a response precedes the notifications that it causes.
+    /// Holds notifications back until `idle` is called, so that a subscribe call's response precedes its notifications.
     pub fn start_work(&self) {
         lock(&self.0).idle = None;
     }
@@ -135,7 +135,7 @@ impl Connection {
 }
 
 impl State {
-    /// Makes these frames the next to write, unless their subscription has ended. Fails if they have expired.
+    /// Starts sending these notifications, unless unsubscribed. Fails if the memory limit has already evicted them.
     fn begin(&mut self, batch: &Frames) -> io::Result<()> {
         if self.channels.contains_key(&batch.subscription) {
             self.rest = batch.frames.upgrade().ok_or(io::ErrorKind::TimedOut)?.as_ref().clone();
@@ -165,7 +165,7 @@ impl AsyncRead for Connection {
 }
 
 impl AsyncWrite for Connection {
-    /// Accepts all of `bytes`, which are whole frames, so that no notification is written into the middle of a frame.
+    /// Writes whole WebSocket frames. Any unsent rest is buffered and goes next, so no notification can split a frame.
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut state = lock(&self.0);
         ready!(state.write(context))?;
@@ -185,5 +185,5 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// The longest backlog of a connection. It holds several full blocks for a subscriber to all logs.
+/// The most notification batches queued for one WebSocket. It fits the logs of every transaction of several blocks.
 const BACKLOG_MAX: usize = 1 << 16;

@@ -1,4 +1,4 @@
-//! Subscriptions to slots, roots and votes. They take no parameters, so each has at most one task.
+//! Feeds the slot, root and vote subscriptions. They take no parameters, so all clients of each kind share one task.
 
 use {
     super::{Channel, RpcSubscriptions, subscription_params::SubscriptionParams},

@@ -1,7 +1,8 @@
-//! Follows the chain at one commitment for all subscriptions of one kind, so that an idle subscription costs no time.
+//! Routes each new block to the WebSocket subscriptions of one kind and commitment. It looks them up by the block's
+//! addresses and signatures, so a subscription that the block does not concern costs no time.
 //!
-//! The router finds its subscribers by the addresses and signatures in each new block. It may run late: the block's
-//! writes and transactions are kept for it. If they are gone, it disconnects the subscribers who would have a gap.
+//! The router may lag the chain, because recent blocks' account writes and transactions stay available. If it lags so
+//! far that they are gone, it disconnects the subscribers that would miss notifications.
 
 use {
     super::{
@@ -24,7 +25,7 @@ use {
     },
 };
 
-/// The subscription kind and commitment that one router task serves, so that no kind delays another.
+/// A subscription kind and commitment. Each has its own notifying task, so that a costly kind cannot delay others.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Topic(pub Kind, pub CommitmentConfig);
 
@@ -123,7 +124,8 @@ async fn run(
     }
 }
 
-/// Awaits the next received signatures. Missed ones are skipped, because subscribers still get the final result.
+/// Awaits the signatures of newly received transactions, for `signatureSubscribe`'s `receivedSignature` notices. If
+/// this task lags, some are skipped, which is tolerable because subscribers still get the transaction's status.
 async fn next_arrival(arrivals: &mut Option<Receiver<Arc<ReceivedSignatures>>>) -> Option<Arc<ReceivedSignatures>> {
     match arrivals {
         Some(arrivals) => arrivals.recv().await.ok(),
@@ -178,7 +180,7 @@ impl Router {
 }
 
 impl Drop for Router {
-    /// Disconnects all subscribers, so that they do not wait in vain after a panic.
+    /// Disconnects any remaining subscribers, which would otherwise wait forever if the router task has panicked.
     fn drop(&mut self) {
         self.routes.disconnect_before(Slot::MAX);
     }

@@ -52,7 +52,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns the route of a subscription that begins after `bank`.
+    /// Creates the routing table entry of a subscription, which will be notified only of blocks after `bank`.
     pub fn new(channel: Arc<Channel>, bank: &Bank) -> Self {
         let written_in = match &channel.wanted {
             SubscriptionParams::Account { key, .. } => bank.account_with_slot(key).map(|(_, slot)| slot),
@@ -125,7 +125,7 @@ impl Routes {
         routes.for_each(|route| route.after = route.after.min(slot - 1));
     }
 
-    /// Sends the state in `tip` of each subscribed account whose last notification came from an abandoned fork.
+    /// After a fork switch, resends from `tip` each subscribed account whose last notification came from the old fork.
     pub fn send_rollbacks(&mut self, tip: &Bank) {
         let Some(abandoned) = self.abandoned.take() else { return };
         for route in self.by_key.values_mut().flat_map(BTreeMap::values_mut) {
@@ -166,7 +166,7 @@ impl Routes {
         self.by_key.get(&key).into_iter().flat_map(BTreeMap::values).filter(move |route| route.after < slot)
     }
 
-    /// Groups items by the keys that have subscribers, and visits each subscriber with its items in their order.
+    /// Calls `visit` for each subscription that watches one of the keys in `items`, with that key's items in order.
     fn for_each_group<'a, T: 'a>(
         &self,
         slot: Slot,

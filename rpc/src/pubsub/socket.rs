@@ -84,7 +84,7 @@ async fn serve(mut socket: Socket, mut subscriber: Subscriber, stop: StopHandle)
     }
 }
 
-/// Returns the response to a subscription call, which is too short to count against a limit.
+/// Encodes the response to a subscribe or unsubscribe call. It is so short that it needs no response memory budget.
 fn short(result: &impl serde::Serialize) -> Reply<Answer> {
     Answer::with(result, &ResponseMemory::new(0))
 }
@@ -152,7 +152,7 @@ async fn in_time<T, E>(written: impl Future<Output = Result<T, E>>) -> Option<T>
 
 /// The largest message that a client may send (agave's rpc_pubsub_service.rs: set_max_message_size).
 const MESSAGE_BYTES_MAX: usize = 4_096;
-/// The size of the read buffer, which the library zeroes on every poll. With its default of 128 kB, that was half the
-/// cost of a notification. Subscribe calls are shorter, and a longer message is read in parts.
+/// The size of a WebSocket's read buffer. It is small because tungstenite zeroes it on every poll, which at the default
+/// of 128 kB was half the cost of a notification. Subscribe calls fit, and longer messages are read in parts.
 const READ_BYTES: usize = 512;
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! Explains what a block has earned: what became of the transactions on offer, and how its time was used.
+//! Explains the earnings of a block we produced: which received transactions landed, and how busy the workers were.
 
 use {
     super::{BlockEarnings, Source},
@@ -6,10 +6,11 @@ use {
     std::{cmp::Reverse, collections::BTreeMap},
 };
 
-/// The number of periods in a block's timeline, of which 40 make a slot. A bit mask of them fits a JavaScript number.
+/// The number of periods in a block's execution timeline, each 1/40 of a slot long. It is small enough that a mask with
+/// one bit per period fits a JavaScript number.
 pub const PERIODS: usize = 50;
 
-/// The earnings, transaction counts and execution timeline of one of our blocks.
+/// The earnings, transaction counts and execution timeline of a block that this validator produced.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BlockDetail {
@@ -24,8 +25,8 @@ pub struct BlockDetail {
     pub account_cost_limit: u64,
 }
 
-/// The counts of transactions since our previous block, or since the leader window before ours. Each one that was
-/// queued or has arrived is counted as dropped, still queued or landed in the block.
+/// Counts how many transactions arrived for one of our blocks, and how many were dropped, landed or stayed queued.
+/// Counting starts at our previous block, or at the leader window before ours.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TransactionFlow {
     pub waiting_before: u64,
@@ -64,7 +65,7 @@ impl BlockDetail {
         report
     }
 
-    /// Returns chart rows of received and then dropped transactions, largest first. They sum to the landed ones.
+    /// Returns chart rows that add a block's received transactions and subtract those that did not land, by reason.
     pub fn waterfall(&self) -> Vec<Step> {
         let step = |name: &str, count: u64, sign: i64| {
             let label = LABELS.iter().find(|(known, _)| *known == name).map_or(name, |(_, label)| label).to_owned();

@@ -7,7 +7,6 @@ use {
     tandem_types::UnixMillis,
 };
 
-/// The location and expiry time of a TLS certificate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CertificateExpiry {
     /// The path of the certificate's file, or the endpoint of the etcd member that presented it.
@@ -37,7 +36,7 @@ impl EtcdReport {
     }
 }
 
-/// Judges the certificate that expires first. Returns `None` for an etcd without TLS.
+/// Returns the health check of the TLS certificate that expires first, or `None` if etcd is used without TLS.
 pub fn check_certificates(host: &str, etcd: &EtcdReport, now: UnixMillis) -> Option<Check> {
     let all = etcd.certificates();
     let describe = |it: &CertificateExpiry| match it.location.starts_with("https:") {

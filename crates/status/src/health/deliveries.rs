@@ -1,5 +1,5 @@
-//! Says what each receiver of notifications was last told. The machines exchange this through etcd, so that one event
-//! gives one message, and a machine continues where a dead one has stopped.
+//! Records the last health notification sent to each destination, such as Slack. The failover pair shares these records
+//! through etcd, so that each event is sent once, and one machine can continue if the other dies.
 
 use {
     crate::check::Level,
@@ -11,11 +11,11 @@ use {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Delivery {
-    /// The id of the notification receiver. It is equal on all machines with the same destination, and hides that.
+    /// An id of the notification destination, which is the same on all machines and does not reveal its address.
     pub receiver: String,
     /// The kind of notification service, such as `slack`.
     pub service: String,
-    /// The process's start time. Among machines with equally many failures, the oldest sends the notifications.
+    /// The process's start time. If machines tie on failed deliveries, the longest-running one sends notifications.
     pub started_unix_ms: u64,
     /// The number of failed attempts to send the pending notification.
     pub failures: u32,
@@ -27,7 +27,7 @@ pub struct Delivery {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SentState {
-    /// The number of notifications sent so far. The state with the highest number is the newest.
+    /// The number of notifications sent so far, which shows which machine's `SentState` is the newest.
     pub serial: u64,
     /// The level of each health check that was not green, by name.
     pub levels: BTreeMap<String, Level>,
@@ -52,7 +52,7 @@ pub struct OtherDeliveries {
 }
 
 impl Delivery {
-    /// The number of failed attempts to send a notification after which health warns and another machine tries.
+    /// After this many failed attempts to send a notification, a health check warns and another machine tries.
     pub const ATTEMPTS_PER_ROUND: u32 = 3;
 
     /// Returns how many full rounds of `ATTEMPTS_PER_ROUND` attempts to send the pending notification have failed.

@@ -34,7 +34,7 @@ pub struct EtcdMember {
     streak: (Duration, u32),
 }
 
-/// The state of an etcd member. A short failure, as in a leader election, does not change it.
+/// The role or failure of an etcd member. Brief failures, as during an etcd leader election, are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberState {
@@ -53,7 +53,7 @@ pub enum MemberState {
 pub struct MemberAnswer {
     pub endpoint: String,
     pub outcome: MemberOutcome,
-    /// The expiry of the certificate that the member has shown, if a TLS handshake has succeeded.
+    /// The expiry of the etcd member's TLS certificate, if the probe's TLS handshake succeeded.
     pub certificate_expires_unix: Option<i64>,
 }
 
@@ -190,5 +190,5 @@ fn start_remedy(members: &[&EtcdMember]) -> String {
     format!("bring back {names}: start the machine, see `systemctl status etcd` there, or use `validator pair replace`")
 }
 
-/// A member counts as failed when it has given no good answer for this long, which outlasts an election.
+/// How long an etcd member must fail its probes to count as failed. An etcd leader election takes less time.
 const FAILED_AFTER: Duration = Duration::from_secs(4);

@@ -1,4 +1,4 @@
-//! The facts from which the health verdict is computed.
+//! The inputs of the health checks: what this node has observed of the chain, its votes, the standby and etcd.
 
 use {
     super::etcd::EtcdReport,
@@ -16,7 +16,7 @@ use {
 #[derive(Clone, Debug)]
 pub struct Evidence {
     pub has_vote_account: bool,
-    /// True until this process has seen a machine of the failover pair vote, or has waited long enough for that.
+    /// Whether the startup grace period still runs. It ends when a machine of the pair is seen to vote, or on timeout.
     pub is_starting: bool,
     pub owner: Owner,
     pub chain: Chain,
@@ -24,7 +24,7 @@ pub struct Evidence {
     pub has_stake: bool,
     /// Says whether the vote account is admitted to this epoch and the next ones, under Alpenglow.
     pub admission: Option<AdmissionReport>,
-    /// The identity's latest finalized leader slots, oldest first, except those that its earlier owners skipped.
+    /// Our latest finalized leader slots, oldest first. Slots skipped before the current voter took over are left out.
     pub leader_slots: Vec<LeaderSlot>,
     pub next_leader_slot: Option<Slot>,
     pub standby: Standby,
@@ -42,7 +42,7 @@ pub struct Evidence {
 /// The state of the machine that owns the identity, and so should be voting.
 #[derive(Clone, Debug)]
 pub enum Owner {
-    /// This machine does not own the identity, and etcd names no other owner. Only the chain shows whether it votes.
+    /// This machine does not own the identity and etcd names no owner, so only on-chain votes show if anyone votes.
     Unknown,
     /// No running validator has claimed the identity.
     Vacant,
@@ -66,7 +66,7 @@ pub enum Owner {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Chain {
     Current,
-    /// This machine is this many slots behind, or does not know how many.
+    /// This machine lags the cluster's tip by this many slots, or by an unknown number if `None`.
     Behind(Option<u64>),
     /// No block has been confirmed for this long.
     Stalled(Duration),
@@ -74,14 +74,13 @@ pub enum Chain {
     AwaitsSupermajority,
 }
 
-/// A finalized leader slot of the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderSlot {
     pub slot: Slot,
     pub has_block: bool,
 }
 
-/// The machine that is best placed to take over, or the reason why there is none.
+/// The standby machine that is most ready to take over voting, or the reason why there is none.
 #[derive(Clone, Debug)]
 pub enum Standby {
     /// There is no standby, because the vote store is a local file that no second machine can share.
@@ -123,7 +122,7 @@ pub enum Obstacle {
     NotCaughtUp {
         tip: Slot,
     },
-    /// `set-identity` would be refused with this reason and remedy.
+    /// The standby would refuse to take over on `set-identity`, for the reason that the `Problem` gives.
     Refusal(Problem),
 }
 

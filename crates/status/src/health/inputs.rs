@@ -1,4 +1,4 @@
-//! Holds the values that background threads and the health verdict exchange, so that neither waits for the other.
+//! Passes the latest etcd, peer connection and notification status from background threads to the health checks.
 
 use {
     super::{Delivery, EtcdReport, OtherDeliveries},
@@ -13,6 +13,6 @@ pub struct HealthInputs {
     pub link: ArcSwapOption<PairLink>,
     /// This machine's delivery state for each receiver of notifications. The notifier writes it.
     pub deliveries: ArcSwap<Vec<Delivery>>,
-    /// The other machines' notification delivery states. The role stage sets it once it knows if there are any.
+    /// The notifications that the other machines have sent. `None` until this node knows whether such machines exist.
     pub other_deliveries: ArcSwapOption<OtherDeliveries>,
 }

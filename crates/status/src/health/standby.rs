@@ -102,9 +102,9 @@ fn escalate(check: Check, is_bad: bool) -> Check {
     if is_bad { Check { level: Level::Bad, ..check } } else { check }
 }
 
-/// The grace period for a ready standby that falls behind, as it may after a large block.
+/// How long a ready standby may lag the cluster, as after a large block, before its health warning turns red.
 const HICCUP_MAX: Duration = Duration::from_secs(5);
-/// The grace period for a machine to come back after it has handed over the identity and exited.
+/// How long a machine that handed over the identity and exited may stay down before the health check fails.
 const RESTART_MAX: Duration = Duration::from_secs(120);
 /// The grace period for a validator's startup, including the snapshot download and catching up.
 pub const START_MAX: Duration = Duration::from_secs(1_800);

@@ -1,4 +1,4 @@
-//! Tests the health checks on a table of situations. The tests of `HealthWatch` cover event sequences on two machines.
+//! Tests the voting, block production and standby health checks on tables of inputs and expected results.
 
 mod next_failure;
 
@@ -66,7 +66,8 @@ fn admission(counts: bool) -> Option<AdmissionReport> {
     Some(AdmissionReport { counts, uncounted_from: Some(9), reason, remedy, ..AdmissionReport::default() })
 }
 
-/// A change to healthy evidence, the expected levels of the voting, blocks and standby checks, and expected text.
+/// A change to a healthy validator's `Evidence`, the levels that its voting, blocks and standby checks should then
+/// have, and a phrase that the health summary should contain.
 type Case = (fn(&mut Evidence), [Level; 3], &'static str);
 
 fn check(cases: &[Case]) {

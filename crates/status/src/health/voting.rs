@@ -66,7 +66,7 @@ fn check_owner(evidence: &Evidence) -> Option<Check> {
     }
 }
 
-/// Returns the voting check's result if this machine's view of the chain cannot show whether votes land.
+/// Returns the result of the voting health check if the chain is stalled or this machine lags it, else `None`.
 fn check_chain(evidence: &Evidence) -> Option<Check> {
     let is_owner = matches!(evidence.owner, Owner::Active { is_here: true, .. });
     let host = evidence.owner.name();
@@ -130,6 +130,7 @@ fn check_votes(evidence: &Evidence) -> Check {
     }
 }
 
-/// The time allowed from claiming the identity to voting. It well exceeds the 512-slot wait with an on-chain tower.
+/// How long a machine may take from claiming the identity to voting before the health check fails. It is long because a
+/// machine that has only the on-chain tower must first wait 512 slots.
 const PREPARING_MAX: Duration = Duration::from_secs(600);
 const TAKE_OVER: &str = "run `validator set-identity validator-keypair.json` on the standby";

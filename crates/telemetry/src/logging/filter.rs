@@ -17,7 +17,7 @@ pub struct LogFilter {
     span_directives: Vec<Directive>,
     /// The filter's directives that could not be parsed, and are ignored.
     pub invalid: Vec<String>,
-    /// Whether the filter matches nothing that this program logs. Errors are then written anyway.
+    /// Whether the log filter matches no module of this program. In that case errors are still logged.
     pub selects_nothing: bool,
 }
 
@@ -69,7 +69,7 @@ impl LogFilter {
 
 const HTTP_CLIENT: &str = "ureq";
 
-/// Reads `level`, `target` or `target=level`. A level alone has the empty target.
+/// Parses one log filter directive: `level`, `target` or `target=level`. A bare level gets an empty target.
 fn target_and_level(directive: &str) -> Option<(&str, LevelFilter)> {
     let (target, level) = match (directive.split_once('='), directive.parse()) {
         (None, Ok(level)) => ("", level),
@@ -126,7 +126,7 @@ fn selects_own_module(levels: &BTreeMap<String, LevelFilter>) -> bool {
 const OWN_PREFIXES: [&str; 2] = ["tandem", "validator"];
 const LOGGING_MODULE: &str = "tandem_telemetry::logging";
 
-/// Lists modules of agave, and the modules that do their work here. A later row overrides an earlier one.
+/// Maps agave's module names in log filters to our equivalent modules. A later row overrides an earlier one.
 const AGAVE_MODULES: &[(&str, &[&str])] = &[
     ("solana_core", &["tandem_node", "tandem_failover", "tandem_dashboard", "tandem_admin::term_reporter"]),
     (

@@ -11,7 +11,8 @@ pub(super) fn levels(targets: &BTreeMap<String, LevelFilter>) -> Vec<(&'static s
     MOVED_MODULES.iter().filter_map(|(module, _)| level(*module)).collect()
 }
 
-/// Ranks how well a log filter target matches `module`: a deeper one wins, then a current path, then a longer one.
+/// Returns a sort key for how well a log filter's `target` matches `module`, or `None` if it does not. More path
+/// segments rank higher, then a match of the module's current path over its former one, then a longer target.
 pub(super) fn closeness(target: &str, module: &str) -> Option<(usize, bool, usize)> {
     let former = MOVED_MODULES.iter().find(|row| row.0 == module).map_or(module, |row| row.1);
     // Only whole segments select a new path, or else `tandem_node` would begin to select `tandem_node_state`.

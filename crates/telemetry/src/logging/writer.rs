@@ -26,7 +26,7 @@ struct Queue {
     sender: Sender<Item>,
     bytes: AtomicUsize,
     dropped: AtomicU64,
-    /// Whether the file should be reopened. It is a flag because the queue may have no room for a request.
+    /// A request to reopen the log file. It is a flag and not a queued message, because the log queue may be full.
     reopen: AtomicBool,
 }
 
@@ -104,7 +104,7 @@ impl LogSender {
         let _seen_with_the_next_line = self.0.sender.try_send(Item::Wake);
     }
 
-    /// Waits until the queued lines are written. `limit` bounds both queueing the request and awaiting its reply.
+    /// Waits until the queued log lines are written: up to `limit` for room in the queue, and again for the writing.
     pub fn flush(&self, limit: Duration) {
         let (answer, done) = bounded(1);
         if self.0.sender.send_timeout(Item::Flush(answer), limit).is_ok() {

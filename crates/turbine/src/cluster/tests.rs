@@ -107,7 +107,7 @@ fn many_shreds_at_once_have_the_children_that_each_has_alone() {
     assert!(together.iter().map(|children| Vec::from_iter(cluster.addresses(children))).eq(alone));
 }
 
-/// With 14 nodes and a fanout of 3, the first four positions in the tree have children.
+/// An unstaked node gets Turbine children only if staked nodes cannot fill the tree's non-leaf positions, here 4 of 14.
 #[test]
 fn who_has_no_stake_has_children_only_where_too_few_have_some() {
     for (staked, has_children) in [(4, true), (5, false)] {

@@ -1,7 +1,7 @@
-//! Draws several weighted shuffles in step with AVX2.
+//! Computes Turbine's weighted shuffles for several shreds at once with AVX2.
 //!
-//! Each level of the tree waits for the one above, and each draw for the one before it. The processor fills these
-//! waits with the other shuffles.
+//! Within one shuffle each step needs the result of the previous one, which leaves the CPU partly idle. Interleaving
+//! independent shuffles uses that idle time.
 
 use {
     super::{BEHIND, BRANCHES, Order, Sums},
@@ -15,8 +15,8 @@ fn is_available() -> bool {
         && is_x86_feature_detected!("bmi2")
 }
 
-/// Draws weighted items for all shuffles until one reaches its length in `lens`. It draws nothing without AVX2, with up
-/// to 64 or more than 32,768 staked nodes, or if the total stake overflows a signed comparison.
+/// Draws items for all shuffles until some `orders[i]` has `lens[i]` of them. It leaves all work to the scalar code
+/// unless the CPU has AVX2, there are 65 to 32,768 staked nodes, and the total stake fits an `i64`.
 pub(super) fn draw<const N: usize>(orders: [&mut Order; N], lens: [usize; N]) {
     let levels = orders[0].shuffle.levels;
     assert!(orders.iter().all(|order| order.shuffle.levels == levels), "all orders are of one cluster");

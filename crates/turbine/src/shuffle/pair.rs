@@ -1,5 +1,5 @@
-//! Draws two weighted shuffles in step with AVX-512. Each draw and each tree level depends on the previous one, so the
-//! processor has idle time, and two shuffles take hardly longer than one.
+//! Computes Turbine's weighted shuffles for two shreds at once with AVX-512. Within one shuffle each step waits for the
+//! previous one, which leaves the CPU partly idle, so two interleaved shuffles take hardly longer than one.
 
 use {
     super::{BRANCHES, Order, Sums},
@@ -19,8 +19,8 @@ fn is_available() -> bool {
         && is_x86_feature_detected!("bmi2")
 }
 
-/// Draws weighted items for both shuffles until one reaches its length in `lens`. It draws nothing without AVX-512,
-/// with up to 64 staked nodes, or with more than 32,768.
+/// Draws items for both shuffles until some `orders[i]` has `lens[i]` of them. It leaves all work to the scalar code
+/// unless the CPU has AVX-512 and there are 65 to 32,768 staked nodes.
 pub(super) fn draw(orders: [&mut Order; 2], lens: [usize; 2]) {
     let levels = orders[0].shuffle.levels;
     assert_eq!(levels, orders[1].shuffle.levels, "both are of one cluster");

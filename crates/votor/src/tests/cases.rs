@@ -33,7 +33,7 @@ fn a_block_is_final_in_one_round_with_four_fifths() {
     );
 }
 
-/// A late vote still earns its reward, and most nodes are slower than the 80 % of stake that finalizes a block.
+/// We still vote for a block that faster validators have already finalized, because a late vote earns its reward too.
 #[test]
 fn a_block_that_is_final_without_us_is_voted_for_all_the_same() {
     check(
@@ -333,7 +333,7 @@ fn after_ten_seconds_of_standstill_all_is_said_again() {
     );
 }
 
-/// Other validators may lack the root's finalization certificate, and still need our vote for it.
+/// A restarted node resends its votes for its root, because validators without that slot's certificate still need them.
 #[test]
 fn who_comes_back_says_again_what_it_said_of_its_root() {
     check(
@@ -345,7 +345,7 @@ fn who_comes_back_says_again_what_it_said_of_its_root() {
     );
 }
 
-/// A lagging node has not replayed a finalized block yet. A Skip would be useless, and forbid the rewarded Notarize.
+/// A lagging node does not vote Skip in a finalized slot, as it could then not earn a reward with a later Notarize.
 #[test]
 fn what_is_final_is_not_skipped() {
     check(

@@ -22,12 +22,12 @@ impl Signatures for Bits {
     }
 }
 
-/// Runs a script as rank 0 of five equal validators, and checks each line's effects.
+/// Runs a Votor test script as rank 0 of five equally staked validators, and checks each line's expected effects.
 pub fn check(history: &str) {
     check_with(&[20; 5], history);
 }
 
-/// Works like `check`, with the given stake for each rank.
+/// Runs a Votor test script as rank 0 of validators with these stakes, and checks each line's expected effects.
 pub fn check_with(stakes: &[u64], history: &str) {
     let root = block("3r");
     let (slots, block_time) = (0..=1000, Duration::from_millis(400));

@@ -79,7 +79,7 @@ fn sockets_can_be_left_out() {
     assert_eq!((info.gossip(), info.socket(SocketTag::Tvu), info.addrs.len()), (Some(far), None, 1));
 }
 
-/// These are the cases that agave's contact_info.rs:sanitize_entries rejects.
+/// Decoding rejects a contact info with inconsistent addresses or sockets (agave's contact_info.rs:sanitize_entries).
 #[test]
 fn contradictions_are_refused() {
     let mut info = ContactInfo::new(Pubkey::default(), 1, 1, Version::default());
@@ -99,7 +99,7 @@ fn contradictions_are_refused() {
     assert!(decode(&encode(&info)).is_err(), "IPv6");
 }
 
-/// A later instance of an identity wins whatever its clock says (cluster_info.rs:check_duplicate).
+/// The contact info with the later `outset` wins, even if its wallclock is older (cluster_info.rs:check_duplicate).
 #[test]
 fn later_instance_overrides() {
     let old = ContactInfo::new(Pubkey::default(), 5_000, 1, Version::default());

@@ -60,7 +60,7 @@ fn every_kind_round_trips_and_verifies() {
     }
 }
 
-/// Checks the tags, the retired fields and the position of the wallclock, byte by byte.
+/// Checks the encoding of `LowestSlot`, `EpochSlots` and `SnapshotHashes` byte by byte, including unused fields.
 #[test]
 fn layouts() {
     let from = Pubkey::new_from_array([9; 32]);
@@ -125,7 +125,7 @@ proptest! {
         let _ = CrdsData::decode(&[&tag.to_le_bytes()[..], &bytes].concat());
     }
 
-    /// Mutated data that still decodes must encode to the same bytes, so decoding normalizes nothing.
+    /// Decoding mutated CRDS data never panics, and whatever decodes is unchanged by encoding and decoding it again.
     #[test]
     fn changed_records_never_panic(kind in 0usize..9, changes in proptest::collection::vec((any::<u16>(), any::<u8>()), 1..5)) {
         let mut bytes = samples(&Keypair::new_from_array([1; 32])).remove(kind).encode();

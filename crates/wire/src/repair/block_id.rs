@@ -76,7 +76,7 @@ mod tests {
         tandem_types::{Hash, Keypair, Signer},
     };
 
-    /// agave's wincode encoding has a four-byte tag and eight-byte lengths, and no length before a root.
+    /// Block id repair responses are encoded like agave's: a four-byte tag, and an eight-byte length only for proofs.
     #[test]
     fn layout() {
         let parent_id = BlockId(Hash::new_from_array([7; 32]));

@@ -10,10 +10,10 @@ use {
     },
 };
 
-/// The agave crate that lists the feature gates. Its version is that of the execution engine that we link.
+/// The agave crate that lists the feature gates. It has the same version as the agave runtime crates that we link.
 pub const FEATURE_SET: &str = "agave-feature-set";
 
-/// The agave crates whose behaviour we reimplement. Some are also dependencies, but only for a type.
+/// The agave crates whose behaviour we reimplement. We also depend on a few of them, but only for their types.
 const FOLLOWED: [&str; 29] = [
     "agave-bls-cert-verify",
     "agave-bls-sigverify",

@@ -1,4 +1,4 @@
-//! Reads a release's feature gates from the source of `agave-feature-set`, because a program can link only one release.
+//! Parses an agave release's feature gates from the source of `agave-feature-set`, as we cannot link two releases.
 
 use {
     anyhow::{Context, Result, ensure},
@@ -18,7 +18,7 @@ pub struct ListedGate {
     pub simd: Option<u16>,
     /// The gate's description, without the SIMD number.
     pub text: String,
-    /// Whether agave's `FeatureSnapshot` has a field for the gate, which means that the feature can still be off.
+    /// Whether agave's `FeatureSnapshot` has a field for the gate, which shows that agave still checks its activation.
     pub has_field: bool,
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask follow gates` prints how the list of feature gates changed, and the rows that our table lacks.
+//! `cargo xtask follow gates` prints how the feature gates changed between two agave releases, and which we must add.
 
 use {
     super::{

@@ -3,9 +3,9 @@
 
 use {super::gate_list::is_word, crate::sources::Source, std::collections::BTreeSet};
 
-/// A file of agave's that a comment of ours names.
+/// A citation of an agave source file in one of our comments.
 pub struct Mention {
-    /// The path within the crate's sources, such as `repair/serve_repair.rs`.
+    /// The cited file's path within its agave crate's `src`, such as `repair/serve_repair.rs`.
     file: String,
     /// The agave crates that the citing comment names. If it names none, the cited file may be in any crate.
     crates: BTreeSet<String>,
@@ -58,7 +58,7 @@ fn in_comment(text: &str, source: &Source, sources: &[Source], crates: &[String]
     found
 }
 
-/// Returns the crate that a word names, by its name with or without a release, or by its folder.
+/// Returns the agave crate that a word in a comment refers to, as `solana-core`, `solana-core-4.4.0` or `core/…` do.
 fn crate_in(word: &str, crates: &[String]) -> Option<String> {
     let word = word.split('/').next()?.to_lowercase();
     let is_it = |name: &&String| {

@@ -1,4 +1,4 @@
-//! Finds the agave crates that read each gate. If none does, the gate's rule always applies or is not written yet.
+//! Finds the agave crates that check each feature gate. A gate that none checks is always on, or not yet implemented.
 
 use {
     super::{crates::Crate, gate_list::is_word, texts},
@@ -9,12 +9,12 @@ use {
 /// The agave crates that only list or forward feature gates, and implement no gated behaviour.
 const CARRIERS: [&str; 2] = [super::crates::FEATURE_SET, "solana-svm-feature-set"];
 
-/// The crates that read each feature gate in one release.
+/// The agave crates whose code checks each feature gate, in one agave release.
 #[derive(Default)]
 pub struct Readers {
-    /// The crates that read each gate, and whether we link them.
+    /// For each feature gate, the agave crates whose code checks it, each with `true` if we link that crate.
     of: BTreeMap<String, Vec<(String, bool)>>,
-    /// Whether the source of some crate was unavailable.
+    /// Whether some agave crate is missing from a compared release, so that a gate may have readers that we missed.
     has_gaps: bool,
 }
 
@@ -33,18 +33,18 @@ impl Readers {
         Ok(found)
     }
 
-    /// Returns the names of the crates that read the gate.
+    /// Returns the comma-separated names of the agave crates whose code checks this feature gate.
     pub fn who(&self, gate: &str) -> String {
         let names: Vec<&str> = self.get(gate).iter().map(|(name, _)| name.as_str()).collect();
         if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
     }
 
-    /// Returns whether any crate reads the gate.
+    /// Returns whether the code of any agave crate checks this feature gate.
     pub fn is_read(&self, gate: &str) -> bool {
         !self.get(gate).is_empty()
     }
 
-    /// Returns the section of `gates.toml` in which the gate belongs, as far as the sources show.
+    /// Returns the gate's section in `gates.toml`, by whether crates that we link, or ones we reimplement, check it.
     pub fn part(&self, gate: &str) -> &'static str {
         let readers = self.get(gate);
         match (readers.iter().any(|(_, is_linked)| *is_linked), readers.iter().any(|(_, is_linked)| !is_linked)) {
@@ -63,7 +63,7 @@ impl Readers {
     }
 }
 
-/// Returns the names that the code uses as it would a gate: `name::id()`, `name::ID` or the field `.name`.
+/// Returns the possible feature gate names in Rust source: those used as `name::id()`, `name::ID` or a field `.name`.
 pub fn mentioned(text: &str) -> impl Iterator<Item = String> {
     let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     code.flat_map(|line| {

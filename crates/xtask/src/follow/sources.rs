@@ -1,4 +1,4 @@
-//! `cargo xtask follow sources`: what changed in each crate of agave that concerns us, without its tests.
+//! `cargo xtask follow sources` diffs two releases of each agave crate that we link or reimplement, without its tests.
 
 use {
     super::{
@@ -22,7 +22,7 @@ use {
 struct Difference {
     name: String,
     is_linked: bool,
-    /// The output of `git diff`.
+    /// The `git diff` between the agave crate's old and new release.
     text: String,
     lines: usize,
     /// The public items that only the newer release has.
@@ -65,7 +65,7 @@ pub fn run(releases: &Releases, out: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// Writes both releases of the crate without tests to `folder`, and returns their difference, if there is one.
+/// Copies the old and new release of an agave crate to `folder`, without tests, and returns their diff, if any.
 fn compare(one: &Crate, Releases { old, new }: &Releases, folder: &Path) -> Result<Option<Difference>> {
     let mut items = Vec::new();
     for (release, source) in [old, new].into_iter().zip(&one.sources) {

@@ -6,7 +6,6 @@ use {
     std::path::Path,
 };
 
-/// One source file of an agave crate.
 pub struct File {
     /// The path relative to the crate's folder.
     pub path: String,

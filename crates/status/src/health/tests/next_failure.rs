@@ -15,7 +15,7 @@ fn answers(signs: &str) -> Vec<MemberAnswer> {
     signs.chars().enumerate().map(answer).collect()
 }
 
-/// Returns the report of a once healthy etcd whose members have been as `signs` describes for four seconds.
+/// Returns the report after four seconds of etcd probes. Per member, `signs` has `+` up, `-` down or `?` leaderless.
 pub fn etcd(signs: &str) -> EtcdReport {
     let mut report = EtcdReport::default();
     report.note(Duration::ZERO, answers(&"+".repeat(signs.len())));

@@ -2,7 +2,8 @@
 
 use crate::tests::harness::{check, check_with};
 
-/// With a distant vote store, a handover takes several slots. Late votes for them earn rewards for eight slots.
+/// A machine that takes over voting notarizes the blocks that were rooted during the handover, because a vote can still
+/// earn its reward for eight slots. A handover takes several slots if the vote store is far away.
 #[test]
 fn a_new_owner_votes_for_the_blocks_that_were_rooted_during_the_handover() {
     let rooted = "
@@ -21,7 +22,8 @@ fn a_new_owner_votes_for_the_blocks_that_were_rooted_during_the_handover() {
     }
 }
 
-/// After a kill, the root can be 300 slots behind our votes, and a sole validator gets no certificate from a peer.
+/// The pool accepts votes near our vote history even if a crash has left the root 300 slots behind it. Otherwise a
+/// cluster's only validator would stall, because no peer can send it a newer certificate.
 #[test]
 fn votes_near_the_vote_history_count_although_the_root_is_far_behind() {
     check_with(
