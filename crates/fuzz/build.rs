@@ -1,4 +1,4 @@
-//! Sets the variable that the validator's `args` module reads for `--version`.
+//! Sets the build variable for `--version`, which the validator's `args` module needs to compile in this crate.
 
 fn main() {
     println!("cargo:rustc-env=TANDEM_COMMIT=fuzz");

@@ -1,5 +1,5 @@
-//! The dependency graph of ordered transactions. Each one waits for the earlier ones that write an account that it
-//! names, or that read an account that it writes, and for no others. More can be added while earlier ones run.
+//! The dependency graph that lets ordered transactions run in parallel. A transaction waits only for earlier ones with
+//! which it shares an account that either of them writes. Transactions can be added while earlier ones run.
 
 use {
     ahash::AHashMap,
@@ -13,7 +13,7 @@ use {
 pub struct DependencyGraph {
     nodes: Vec<Node>,
     users: AHashMap<Pubkey, Users>,
-    /// The runnable transactions, earliest first, because the longest dependency chains start there.
+    /// The runnable transactions. The earliest is taken first, because early ones start the longest dependency chains.
     ready: BinaryHeap<Reverse<usize>>,
     /// The index of the first failed transaction. No later transaction is scheduled.
     first_failed: Option<usize>,
@@ -39,14 +39,14 @@ struct Users {
 }
 
 impl DependencyGraph {
-    /// Adds a transaction with its accounts and whether it writes them. Returns whether it has to wait.
+    /// Adds a transaction, given as (account, is writable) pairs. Returns whether it must wait for an earlier one.
     pub fn add<'a>(&mut self, accounts: impl Iterator<Item = (&'a Pubkey, bool)>) -> bool {
         let tx = self.link(accounts);
         self.offer(tx);
         self.nodes[tx].waits > 0
     }
 
-    /// Registers a running read of the account `key`, and returns its index. Returns `None` if a write is pending.
+    /// Adds an already running read of account `key` to the graph. Returns its index, or `None` if a write is pending.
     pub fn begin_read(&mut self, key: &Pubkey) -> Option<usize> {
         let tx = (!self.has_writer(key)).then(|| self.link([(key, false)].into_iter()))?;
         self.nodes[tx].is_taken = true;
@@ -63,8 +63,8 @@ impl DependencyGraph {
         self.ready.len()
     }
 
-    /// Takes at most `batch_max` transactions for one of `threads` workers to run in order: its share of the runnable
-    /// ones, or a dependency chain that no other worker could help with.
+    /// Takes up to `batch_max` transactions for one worker to run in order: a `1 / threads` share of the runnable ones.
+    /// If that is a single transaction, the chain of dependents that must run one by one after it is added.
     pub fn take(&mut self, threads: usize, batch_max: usize) -> Vec<usize> {
         let share = self.ready.len().div_ceil(threads).min(batch_max);
         let mut batch: Vec<usize> = std::iter::from_fn(|| self.ready.pop()).take(share).map(|Reverse(tx)| tx).collect();
@@ -94,7 +94,7 @@ impl DependencyGraph {
         }
     }
 
-    /// Marks a transaction invalid. Earlier ones still run, so that the reported fault does not depend on timing.
+    /// Marks a transaction invalid. Earlier ones still run, so the block's first error is found whatever the timing.
     pub fn failed(&mut self, tx: usize) {
         self.first_failed = Some(self.first_failed.map_or(tx, |first| first.min(tx)));
         self.ready.retain(|Reverse(other)| *other < tx);
@@ -105,7 +105,7 @@ impl DependencyGraph {
         self.first_failed.is_some()
     }
 
-    /// Returns the execution time of the longest finished dependency chain, which no number of threads can beat.
+    /// Returns the execution time of the longest finished dependency chain, a lower bound for any parallel execution.
     pub fn critical_path(&self) -> Duration {
         self.critical_path
     }

@@ -19,7 +19,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Creates the entry `num_hashes` after `previous`. An entry with transactions gets at least one hash.
+    /// Creates the entry that comes `num_hashes` PoH hashes after `previous`, or at least one if it has transactions.
     pub fn after(previous: &Hash, num_hashes: u64, transactions: Vec<VersionedTransaction>) -> Self {
         let num_hashes = if transactions.is_empty() { num_hashes } else { num_hashes.max(1) };
         Self { num_hashes, hash: next_hash(previous, num_hashes, &transactions), transactions }
@@ -31,7 +31,7 @@ impl Entry {
     }
 }
 
-/// Creates `count` ticks. With zero hashes each repeats `start`, as in slot 0 of a cluster without `hashes_per_tick`.
+/// Creates a chain of `count` ticks from the hash `start`. If `hashes_per_tick` is 0, every tick's hash is `start`.
 pub fn create_ticks(count: u64, hashes_per_tick: u64, start: Hash) -> Vec<Entry> {
     let mut ticks = Vec::new();
     let mut previous = start;

@@ -9,7 +9,7 @@ use {
 
 /// The serialized transactions of an entry that is not yet recorded in PoH.
 pub struct PendingEntry {
-    /// The serialized entry, whose first `ENTRY_BYTES_MIN` bytes are filled in by `place`.
+    /// The serialized entry. Its header of `ENTRY_BYTES_MIN` bytes is zero until `Self::place` writes the PoH hash.
     bytes: Vec<u8>,
     count: u64,
     mixin: Hash,
@@ -31,7 +31,7 @@ impl PendingEntry {
         (self.count > 0).then_some(self.mixin)
     }
 
-    /// Fills in the hash count and PoH hash of `at`, and returns the serialized entry.
+    /// Writes the hash count and PoH hash from `at` into the entry's header, and returns the serialized entry.
     pub fn place(mut self, at: PohEntry) -> Vec<u8> {
         let head = [&at.num_hashes.to_le_bytes(), at.hash.as_ref(), &self.count.to_le_bytes()].concat();
         self.bytes[..ENTRY_BYTES_MIN].copy_from_slice(&head);

@@ -23,14 +23,14 @@ pub struct PohEntry {
 }
 
 impl Poh {
-    /// Starts a chain at `hash`. Panics below two hashes per tick, where no transaction fits (entry/src/poh.rs).
+    /// Starts a PoH chain at `hash`. Like agave, panics if `hashes_per_tick` is below 2, as no transaction would fit.
     pub fn new(hash: Hash, hashes_per_tick: Option<u64>) -> Self {
         let hashes_per_tick = hashes_per_tick.unwrap_or(NO_HASH_COUNT);
         assert!(hashes_per_tick > 1, "a tick needs at least two hashes");
         Self { hash: hash.to_bytes(), num_hashes: 0, hashes_per_tick, remaining: hashes_per_tick, ticks: 0 }
     }
 
-    /// Restarts the chain at `hash`, the blockhash of a new parent.
+    /// Restarts the PoH chain at `hash`, the last blockhash of the block that the leader now builds on.
     pub fn reset(&mut self, hash: Hash, hashes_per_tick: Option<u64>) {
         *self = Self::new(hash, hashes_per_tick);
     }
@@ -45,7 +45,7 @@ impl Poh {
         (self.hashes_per_tick != NO_HASH_COUNT).then_some(self.hashes_per_tick)
     }
 
-    /// Returns the hashes left up to and including the next tick's, or `None` in low-power mode.
+    /// Returns how many more hashes complete the next tick, or `None` in low-power mode (no `hashes_per_tick`).
     pub fn remaining_until_tick(&self) -> Option<u64> {
         self.hashes_per_tick().map(|_| self.remaining)
     }
@@ -55,7 +55,7 @@ impl Poh {
         self.ticks
     }
 
-    /// Hashes up to `max` times, stopping before the tick's own hash. Returns whether `tick` must be called next.
+    /// Hashes up to `max` times, but leaves a tick's last hash to `Self::tick`. Returns whether that call is now due.
     pub fn hash(&mut self, max: u64) -> bool {
         let count = max.min(self.remaining - 1);
         hash_times(&mut self.hash, count);

@@ -19,7 +19,7 @@ pub fn checked_size(transaction: &VersionedTransaction) -> Result<u64, Transacti
     checked_size_within(transaction, v1::MAX_TRANSACTION_SIZE)
 }
 
-/// Sanitizes a transaction and returns its size, with `v1_bytes_max` as the size limit for version 1.
+/// Sanitizes a transaction and returns its size in bytes. A version 1 transaction may have up to `v1_bytes_max`.
 pub fn checked_size_within(transaction: &VersionedTransaction, v1_bytes_max: usize) -> Result<u64, TransactionError> {
     let size_max = match transaction.version() {
         TransactionVersion::Number(1) => v1_bytes_max,
@@ -35,12 +35,12 @@ pub fn checked_size_within(transaction: &VersionedTransaction, v1_bytes_max: usi
     transaction.sanitize().map(|()| size).map_err(|_| TransactionError::SanitizeFailure)
 }
 
-/// Verifies all signatures strictly. Returns the message hash, which saves the bank a second serialization.
+/// Verifies all signatures strictly. Returns the message hash, so that the bank need not serialize the message again.
 pub fn verify_signatures(transaction: &VersionedTransaction) -> Result<Hash, TransactionError> {
     verify_transactions(&[transaction]).swap_remove(0)
 }
 
-/// Returns the result of `verify_signatures` for each transaction, but faster, because they share SIMD lanes.
+/// Returns the result of `verify_signatures` for each transaction. It is faster, as SIMD verifies several at once.
 pub fn verify_transactions<T: Borrow<VersionedTransaction>>(transactions: &[T]) -> Vec<Result<Hash, TransactionError>> {
     let signed: Vec<_> = transactions.iter().map(|transaction| SignedMessage::of(transaction.borrow())).collect();
     let mut answers = are_signed(signed.iter().flatten()).into_iter();
@@ -78,8 +78,8 @@ impl SignedMessage {
         self.by.first().map(|(signature, _)| *signature).unwrap_or_default()
     }
 
-    /// Returns true if ed25519-dalek accepts every signature. Replay asks this before it marks a block dead. The TPU
-    /// does not, because a flood of invalid transactions would then cost more to reject.
+    /// Returns whether ed25519-dalek accepts every signature. Replay double-checks a failed verification with this
+    /// before it marks a block dead. The TPU does not, as a flood of invalid transactions would then cost more CPU.
     pub fn verify_with_dalek(&self) -> bool {
         self.claims().all(|claim| verify_with_dalek(&claim))
     }
@@ -100,10 +100,10 @@ pub fn are_signed<'a>(all: impl Iterator<Item = &'a SignedMessage> + Clone) -> V
     all.map(|signed| answers.by_ref().take(signed.by.len()).fold(true, |all, holds| all & holds)).collect()
 }
 
-/// The number of transactions that one thread verifies at a time, which is twice the widest SIMD backend's lanes.
+/// The number of transactions that a thread verifies per batch: twice as many as the widest SIMD code checks at once.
 pub const VERIFY_BATCH_SIZE: usize = 16;
 
-/// The limits MAX_INSTRUCTION_TRACE_LENGTH and MAX_ACCOUNTS_PER_INSTRUCTION of solana-transaction-context.
+/// The most instructions in a transaction and, below, the most accounts in an instruction (solana-transaction-context).
 const INSTRUCTIONS_MAX: usize = 64;
 const INSTRUCTION_ACCOUNTS_MAX: usize = 255;
 

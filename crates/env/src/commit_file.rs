@@ -77,7 +77,7 @@ impl CommitFile {
         self.file.sync_data().map_err(failed("syncing", &self.path))
     }
 
-    /// Rewrites the commit file as a reader would find it after a reboot. Tests of power cuts use this.
+    /// Rewrites the commit file as if it came from an earlier boot, so that tests can simulate a power cut.
     pub fn simulate_reboot(path: &Path) -> Result<(), DiskError> {
         let Some(record) = Record::read(path)? else { return Ok(()) };
         fs::write(path, Record { boot: UNKNOWN_BOOT, ..record }.encode()).map_err(failed("writing", path))

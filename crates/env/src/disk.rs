@@ -1,4 +1,4 @@
-//! Atomic, durable file writes, and locks that give a folder to one process.
+//! Atomic, durable file writes, and locks that keep two processes from using the same folder.
 
 use {
     std::{
@@ -53,7 +53,7 @@ pub fn sync_folder(folder: &Path) -> Result<(), DiskError> {
     sync().map_err(|source| DiskError::Io { action: "making durable", path: folder.to_owned(), source })
 }
 
-/// Makes the files durable, with their names and the names of their folders. A missing file is skipped.
+/// Syncs each file and the two folders above it, so that content and path survive a crash. Missing files are skipped.
 pub fn sync_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<(), DiskError> {
     let mut folders = BTreeSet::new();
     for path in paths {
@@ -100,7 +100,7 @@ impl FolderLock {
         Ok(Self { _file: Some(file), folder: folder.to_owned() })
     }
 
-    /// Takes a shared lock on the folder, which keeps writers out. It changes no file, and needs no lock file to exist.
+    /// Takes a shared lock on the folder to keep writers out. If it has no lock file, nothing is locked or created.
     pub fn acquire_shared(folder: &Path) -> Result<Self, DiskError> {
         let path = folder.join(LOCK_NAME);
         let file = match File::open(&path) {
@@ -117,7 +117,7 @@ impl FolderLock {
     }
 }
 
-/// Turns a failed attempt to lock into an error that names the holder.
+/// Turns a failed attempt to lock `folder` into an error that names the process that holds the lock.
 fn explain_lock(attempt: Result<(), TryLockError>, mut file: &File, folder: &Path) -> Result<(), DiskError> {
     attempt.map_err(|error| match error {
         TryLockError::WouldBlock => {

@@ -9,7 +9,7 @@ use {
     tandem_types::MonoTime,
 };
 
-/// The wake-up signal of one stage, which senders ring when they queue input. A ring before the wait is not lost.
+/// A signal with which senders wake a stage's thread after queueing input. If it is awake, its next wait ends at once.
 #[derive(Clone, Default)]
 pub struct Doorbell(Arc<Inner>);
 

@@ -1,4 +1,4 @@
-//! Random bytes from the kernel. State machines do not call this module, but take seeds as arguments.
+//! Random bytes from the kernel. Protocol logic takes seeds as arguments instead, so that it stays deterministic.
 
 use {
     rustix::rand::{GetRandomFlags, getrandom},

@@ -1,5 +1,5 @@
-//! A node's access to the operating system, apart from the network: clocks, links and wake-ups between threads, durable
-//! files, entropy, terminal output and exit statuses. It knows no protocol, and every link is bounded.
+//! A node's access to the operating system, apart from the network: clocks, queues and wake-ups between threads,
+//! durable files, entropy, terminal output and exit statuses. It has no Solana logic, and every queue is bounded.
 //!
 //! Read `doorbell.rs` and `link.rs` first.
 

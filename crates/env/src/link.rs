@@ -42,8 +42,8 @@ pub struct Rx<T> {
 struct Queue<T> {
     /// The queued items, or `None` once the receiver is dropped.
     items: Mutex<Option<VecDeque<T>>>,
-    /// The queue's length, readable without the lock. The metrics thread has a low priority, and would delay votes if
-    /// it were preempted while holding the lock.
+    /// The queue's length, which the metrics thread reads without taking the lock. That thread has a low priority, so
+    /// it could be preempted while holding the lock, which would stall the queue and delay votes.
     len: AtomicUsize,
 }
 
@@ -60,14 +60,14 @@ pub enum LinkError<T> {
     Gone,
 }
 
-/// A sender that drops items under load. It is for packets and hints, which a resend or the next poll replaces.
+/// A sender that drops items when the queue is nearly full. It is for data whose loss is harmless, such as packets.
 pub struct LossySender<T>(Tx<T>);
 
-/// A sender that blocks while the queue is full. Such senders must not form a cycle between stages.
+/// A sender that blocks while the queue is full. A cycle of such senders between stages could deadlock.
 pub struct BlockingSender<T>(Tx<T>);
 
-/// A sender of replies. It never blocks, because the receiver may be blocked on the sending stage. It uses reserved
-/// capacity for many more replies than are ever outstanding.
+/// A sender of replies to another stage's requests. It never blocks, because the two stages could then wait for each
+/// other forever. Instead, the queue reserves room for many more replies than are ever outstanding.
 pub struct ReplySender<T>(Tx<T>);
 
 const REPLY_RESERVE: usize = 1_024;
@@ -131,7 +131,7 @@ impl<T> Tx<T> {
         self.bell.ring();
     }
 
-    /// Queues the item and wakes the receiver, unless the link already holds `below` items.
+    /// Queues the item and wakes the receiver. Fails if the queue already holds `below` or more items.
     fn put(&self, item: T, below: usize) -> Result<(), LinkError<T>> {
         self.put_below(item, below)?;
         self.bell.ring();
@@ -152,7 +152,7 @@ impl<T> Tx<T> {
 }
 
 impl<T> LossySender<T> {
-    /// Queues the item and returns true, or drops and counts it if the link is three quarters full.
+    /// Queues the item and returns true. If the queue is three quarters full, it counts the item as dropped instead.
     pub fn offer(&self, item: T) -> bool {
         let Self(link) = self;
         let taken = link.put(item, link.capacity - link.capacity / 4).is_ok();
@@ -169,7 +169,7 @@ impl<T> LossySender<T> {
 }
 
 impl<T> BlockingSender<T> {
-    /// Queues the item, blocking while the link is full. Fails if the receiver is gone because the node is stopping.
+    /// Queues the item, blocking while the queue is full. Fails if the receiver is gone because the node is stopping.
     pub fn send(&self, item: T) -> Result<(), Failure> {
         let Self(link) = self;
         let mut next = item;
@@ -194,7 +194,7 @@ impl<T> BlockingSender<T> {
 }
 
 impl<T> ReplySender<T> {
-    /// Queues a reply without blocking. Fails fatally if the receiver is gone, or so stuck that the reserve is full.
+    /// Queues a reply without blocking. It is a fatal error if the receiver is gone or the room for replies is full.
     pub fn answer(&self, item: T) -> Result<(), Failure> {
         let Self(link) = self;
         link.put(item, link.capacity + REPLY_RESERVE).map_err(|refused| match refused {

@@ -1,6 +1,6 @@
-//! Detects that the whole process was paused by SIGSTOP, a frozen cgroup or a suspended machine, in which case another
-//! machine may have taken over the identity. A single thread that blocks on a disk or a lock causes no takeover. Only a
-//! dedicated thread that does nothing but read the clock can distinguish the two cases.
+//! Detects that the whole process was paused by SIGSTOP, a frozen cgroup or a suspended machine, because a standby may
+//! have taken over the validator identity meanwhile. An ordinary thread cannot tell such a pause from its own harmless
+//! wait for a disk or a lock, so a dedicated thread does nothing but read the clock.
 
 use {
     crate::MonotonicClock,
@@ -21,9 +21,9 @@ pub struct PauseDetector(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// The monotonic time of the last heartbeat in nanoseconds, or 0 before the first.
+    /// The monotonic time in nanoseconds at which the detector's thread last ran, or 0 if it has not run yet.
     last: AtomicU64,
-    /// The time of the last heartbeat before the newest pause of the process, or 0 if there was no pause.
+    /// The time at which the detector's thread last ran before the newest pause of the process, or 0 without a pause.
     paused_at: AtomicU64,
 }
 
@@ -32,7 +32,7 @@ struct Shared {
 pub struct SeenPause(u64);
 
 impl PauseDetector {
-    /// Starts the heartbeat thread, which runs until the last clone of the returned value is dropped.
+    /// Starts the thread that watches the clock for pauses. It runs until the last clone of the detector is dropped.
     pub fn start(clock: MonotonicClock) -> io::Result<Self> {
         let pulse = Self::default();
         pulse.heartbeat(clock.now());
@@ -46,7 +46,7 @@ impl PauseDetector {
         Ok(pulse)
     }
 
-    /// Records a heartbeat, and a pause if the previous one is more than a second old.
+    /// Records that the process is running at `now`. A gap of over a second since the last call is recorded as a pause.
     pub fn heartbeat(&self, now: MonoTime) {
         let last = self.0.last.load(Ordering::Acquire);
         if last > 0 && now.since(MonoTime(last)) > PAUSE_MIN {
@@ -56,8 +56,8 @@ impl PauseDetector {
         self.0.last.store(now.0.max(1), Ordering::Release);
     }
 
-    /// Returns whether the process was paused since the last call with `seen`. This also works if the caller wakes
-    /// before the heartbeat thread, because the last heartbeat is then as old as the pause.
+    /// Returns whether the process was paused since the last call with `seen`. The caller may resume before the
+    /// detector's thread has recorded the pause, so it also counts as a pause if that thread has not run for a second.
     pub fn slept(&self, now: MonoTime, seen: &mut SeenPause) -> bool {
         let last = self.0.last.load(Ordering::Acquire);
         let stands_still = last > 0 && now.since(MonoTime(last)) > PAUSE_MIN;
@@ -69,7 +69,7 @@ impl PauseDetector {
 }
 
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(50);
-/// The gap between heartbeats that counts as a pause. A machine that is this overloaded has lost its slots too.
+/// The process counts as paused if the detector's thread does not run for longer than this, even if only from overload.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tests that links lose no items and doorbells lose no wake-ups between threads.
+//! Tests that the queues between threads (`link`) lose no items, and that a `Doorbell` loses no wake-ups.
 #![allow(clippy::unwrap_used)]
 
 use {

@@ -18,9 +18,9 @@ pub fn credit_delegators(account: &mut AccountSharedData, lamports: u64) -> bool
     true
 }
 
-/// Clears a vote account's pending delegator rewards and returns the lamports withdrawn, or `None` if none are pending.
-/// The account keeps them only if `closing_stake`, its effective stake in the ending epoch, is `Some(0)`
-/// (partitioned_epoch_rewards/calculation.rs: `sweep_vote_account`).
+/// Withdraws a vote account's pending delegator rewards and returns their lamports, or `None` if none are pending. If
+/// `closing_stake`, its effective stake in the ending epoch, is `Some(0)`, no delegator can be paid, so the lamports
+/// stay as ordinary balance and 0 is returned (partitioned_epoch_rewards/calculation.rs: `sweep_vote_account`).
 pub fn take_delegator_rewards(account: &mut AccountSharedData, closing_stake: Option<u64>) -> Option<u64> {
     let held = pending(account).filter(|pending| *pending > 0)?;
     set_pending(account, 0);

@@ -84,7 +84,7 @@ mod tests {
         Keypair::derive(&[n; 32]).unwrap()
     }
 
-    /// Returns validators numbered from 1 with these stakes, which must be descending.
+    /// Returns a ranked set of test validators, numbered from 1, with these stakes, which must be descending.
     fn ranks(stakes: &[u64]) -> Ranks {
         let account = |(n, stake): (u8, &u64)| {
             let bls = PubkeyCompressed::from(*pair(n).public).0;
@@ -93,7 +93,7 @@ mod tests {
         Ranks::new(&(1..).zip(stakes).map(account).collect::<VoteAccounts>())
     }
 
-    /// Builds and verifies a certificate. `votes` has for each rank 0 (absent), 1 (main vote) or 2 (fallback vote).
+    /// Builds and verifies a certificate. `votes[rank]` is that validator's vote: 0 for none, 1 main, 2 fallback.
     fn proof(ranks: &Ranks, proves: CertificateType, votes: &[u8]) -> Result<Vec<u8>, CertificateError> {
         let (first, fallback) = proves.votes();
         let signatures: Vec<_> = (1..)

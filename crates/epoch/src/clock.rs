@@ -1,4 +1,4 @@
-//! Computes the Tower BFT clock: the stake-weighted median of vote timestamps, with a bounded drift from slot time.
+//! Computes the Clock sysvar under Tower BFT from the stake-weighted median of vote timestamps, with bounded drift.
 
 use {
     crate::{epoch_stakes::EpochStakes, slot_params::SlotParamsTable, vote_accounts::VoteAccounts},
@@ -12,17 +12,18 @@ use {
 #[derive(Clone, Copy, Debug)]
 pub struct TimestampInputs<'a> {
     pub slot: Slot,
-    /// All of the parent bank's vote accounts, in the epoch stakes or not, which supply the last vote timestamps.
+    /// The source of vote timestamps: all of the parent bank's vote accounts, even those outside the epoch stakes.
     pub vote_accounts: &'a VoteAccounts,
     /// The stakes of the epoch of `slot`. Without them no timestamp is estimated.
     pub epoch_stakes: Option<&'a EpochStakes>,
     pub schedule: &'a EpochSchedule,
     pub slot_params: &'a SlotParamsTable,
-    /// The epoch's first slot and its timestamp. `None` leaves the drift unbounded.
+    /// The epoch's first slot and its timestamp, from which clock drift is measured. `None` disables the drift limits.
     pub epoch_start: Option<(Slot, UnixTimestamp)>,
 }
 
-/// Returns the stake-weighted timestamp, unless no staked vote is under an epoch old (stake_weighted_timestamp.rs).
+/// Estimates the current time as the stake-weighted median of vote timestamps (agave's stake_weighted_timestamp.rs).
+/// Returns `None` if no staked vote account has a timestamp that is at most an epoch old.
 pub fn timestamp_estimate(inputs: &TimestampInputs<'_>) -> Option<UnixTimestamp> {
     let stakes = inputs.epoch_stakes?;
     let elapsed = |from: Slot| elapsed(inputs.slot_params, from, inputs.slot);
@@ -47,8 +48,8 @@ pub fn timestamp_estimate(inputs: &TimestampInputs<'_>) -> Option<UnixTimestamp>
     Some(inputs.epoch_start.map_or(median, |(slot, start)| bounded(median, start, elapsed(slot))))
 }
 
-/// Returns the clock sysvar for `slot` (bank.rs: `update_clock`). Slot 0 gets `genesis_time`, and has the default clock
-/// as `parent` and `None` as `parent_epoch`.
+/// Returns the Clock sysvar for `slot` (agave's bank.rs: `update_clock`). For slot 0, whose timestamp is
+/// `genesis_time`, pass the default clock as `parent` and `None` as `parent_epoch`.
 pub fn next_clock(
     parent: &Clock,
     slot: Slot,

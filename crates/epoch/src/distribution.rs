@@ -33,13 +33,13 @@ pub struct RewardDistribution {
 /// The stake rewards that one block pays.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct BlockRewards {
-    /// The accounts to store, each with its inflation reward. A reward of zero is stored too, as its credits changed.
+    /// The stake accounts to store, with their inflation rewards. Even a zero reward changes `credits_observed`.
     pub accounts: Vec<(Pubkey, RewardInfo, AccountSharedData)>,
-    /// The block's reward entries. An account has one for inflation and one for block revenue, each unless it is zero.
+    /// The rewards that the block reports: per stake account, its inflation reward and its block revenue, if not zero.
     pub entries: Vec<(Pubkey, RewardInfo)>,
     pub minted_lamports: u64,
     pub burned_lamports: u64,
-    /// The block revenue that is paid from the EpochRewards sysvar. `burned_revenue` is the part that was not payable.
+    /// The lamports of block revenue (SIMD-0123) that this block moves from the EpochRewards sysvar to stake accounts.
     pub revenue: u64,
     pub burned_revenue: u64,
     /// Whether this is the last partition, after which the EpochRewards sysvar becomes inactive.
@@ -52,7 +52,7 @@ impl BlockRewards {
         self.minted_lamports.saturating_add(self.burned_lamports)
     }
 
-    /// Returns the EpochRewards sysvar after this block. In the last block, it equals the second of agave's two writes.
+    /// Returns the EpochRewards sysvar with this block's payments added. It is inactive after the last partition.
     pub fn advance(&self, sysvar: &EpochRewards) -> EpochRewards {
         let mut next = sysvar.clone();
         next.distributed_rewards = next.distributed_rewards.saturating_add(self.accounted_lamports());
@@ -68,8 +68,8 @@ pub fn reward_partition(stake: &Pubkey, partitions: usize, parent_blockhash: &Ha
 }
 
 impl RewardDistribution {
-    /// Starts the distribution in the epoch's first block, after `commission_lamports` were paid, and also returns the
-    /// EpochRewards sysvar. `parent_blockhash` is the parent bank's last blockhash.
+    /// Creates the stake reward distribution and its EpochRewards sysvar in the epoch's first block. The commissions,
+    /// `commission_lamports` in total, are already paid. `parent_blockhash` is the parent bank's last blockhash.
     pub fn begin(
         rewards: Arc<Vec<StakeReward>>,
         point_value: PointValue,
@@ -162,7 +162,7 @@ impl RewardDistribution {
     }
 }
 
-/// Returns the number of partitions, at most a tenth of an epoch (agave's `get_reward_distribution_num_blocks`).
+/// Returns how many blocks pay stake rewards, at most 10 % of an epoch (agave's `get_reward_distribution_num_blocks`).
 pub fn partition_count(rewards: usize, stores_per_block: u64, schedule: &EpochSchedule, epoch: Epoch) -> u64 {
     if schedule.warmup && epoch < schedule.first_normal_epoch {
         return 1;

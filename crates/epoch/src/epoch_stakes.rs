@@ -56,12 +56,12 @@ impl EpochStakes {
         self.epoch
     }
 
-    /// Returns the admitted vote accounts, as they were when the stakes were fixed.
+    /// Returns the vote accounts that were admitted to the epoch (SIMD-0357), as they were when its stakes were fixed.
     pub fn vote_accounts(&self) -> &VoteAccounts {
         &self.vote_accounts
     }
 
-    /// Returns the stake of all admitted vote accounts, in lamports.
+    /// Returns the total stake of the epoch's vote accounts, in lamports.
     pub fn total_stake(&self) -> u64 {
         self.total_stake
     }
@@ -71,7 +71,7 @@ impl EpochStakes {
         self.vote_accounts.get(vote).map(|account| (self.vote_accounts.stake(vote), account))
     }
 
-    /// Returns a vote account's stake, or 0 if it was not admitted.
+    /// Returns a vote account's stake, or 0 if the account is not in this epoch's stakes.
     pub fn vote_account_stake(&self, vote: &Pubkey) -> u64 {
         self.vote_accounts.stake(vote)
     }

@@ -6,19 +6,19 @@ use {crate::vote_accounts::VoteAccounts, solana_account::ReadableAccount, tandem
 pub enum ExclusionReason {
     NoStake,
     NoKey,
-    /// The account's own lamports, without pending delegator rewards, are below the admission minimum.
+    /// The vote account's balance, less pending delegator rewards, is too low for admission to the epoch (SIMD-0357).
     Balance {
         has: u64,
         needs: u64,
     },
-    /// Another vote account names the same node.
+    /// Another vote account, with this address, has the same validator identity.
     SharedNode(Pubkey),
     /// Another vote account has the same BLS key.
     SharedKey(Pubkey),
 }
 
 impl VoteAccounts {
-    /// Returns why `vote` would be excluded from an epoch with these accounts. See `admitted` for the other arguments.
+    /// Returns why account `vote` would be left out of the epoch stakes. [`Self::admitted`] explains the arguments.
     pub fn exclusion(
         &self,
         vote: &Pubkey,

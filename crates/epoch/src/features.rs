@@ -1,4 +1,4 @@
-//! The features that change this crate's arithmetic, read once per bank.
+//! The feature gates that affect stakes, rewards and block limits. They are read once per bank.
 
 use {
     agave_feature_set::{
@@ -45,7 +45,7 @@ pub enum InertStakes {
     /// All inactive delegations stay in the stakes cache, because SIMD-0599 is not active.
     #[default]
     Kept,
-    /// Delegations that were active in the previous epoch are kept, because its rewards are still being paid.
+    /// An inactive delegation stays cached if it was active in the previous epoch, whose rewards are still being paid.
     KeptIfOwed,
     Dropped,
 }

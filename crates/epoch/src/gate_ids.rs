@@ -5,7 +5,7 @@ use {
     tandem_types::Pubkey,
 };
 
-/// The gate that counts a minimum loaded size for each loader v3 ProgramData account (agave 4.4.1).
+/// The gate under which loader v3 ProgramData adds a minimum size to a transaction's loaded data (agave 4.4.1).
 pub const PROGRAM_DATA_FLOOR: Pubkey = Pubkey::from_str_const("8whkDenELnfwYLirBc4Wb4H2Z1z5K7tiykpdxJS7cWg1");
 /// SIMD-0567: replaces the associated token account program with p-ATA.
 pub const P_ATA: Pubkey = Pubkey::from_str_const("pata6uFabFDejC1U7rpmFj9s1FhmiPyWk6D51U1ksx3");
@@ -21,7 +21,7 @@ pub const V1_ACCOUNT_LIMIT_96: Pubkey = Pubkey::from_str_const("8ZVMrzG6pPBREHMb
 pub const REMOVE_EXTEND_PROGRAM: Pubkey = Pubkey::from_str_const("5Ach9H8V5NCNDQg7Md6HnJmVttF3tzHwiWWucnnFd4jz");
 /// SIMD-0684: loader v3 deploys to a ProgramData address that already holds lamports.
 pub const PREFUNDED_PROGRAM_DATA: Pubkey = Pubkey::from_str_const("63Zvc4ixE2NQsP1ef9R5AWQyty96BhRp7NiSuejUmXGM");
-/// SIMD-0688: a deployment in an epoch's last slot is verified by that slot's runtime environment.
+/// SIMD-0688: a program deployed in an epoch's last slot is verified with that epoch's runtime environment.
 pub const SINGLE_RUNTIME_ENV: Pubkey = Pubkey::from_str_const("Hh4mTuC2AVFALH78RjiL8Rih1CcLxXpm4ehXCJNsUei1");
 /// SIMD-0565: the curve syscalls support secp256r1.
 pub const SECP256R1_SYSCALLS: Pubkey = Pubkey::from_str_const("SeRjtX7Abiq5hQYbzdCny266oveDseHZh9tnrs2cdVC");
@@ -32,15 +32,15 @@ pub const BIG_MOD_EXP: Pubkey = Pubkey::from_str_const("expHkkpN92z71GU7EwB7AXCy
 /// SIMD-0504: stricter validation of shreds and FEC sets, from the epoch after the activation.
 pub const STRICTER_SHREDS: Pubkey = Pubkey::from_str_const("s5o4YoA9zUrw9j4v335ncdG5PpznDBsrgM6CvUGrasA");
 
-/// Makes agave 4.4 drop shreds without a retransmitter's signature, which neither Tandem nor agave 4.5 makes. No public
-/// cluster activates it.
+/// The gate that makes agave 4.4 drop shreds that lack a retransmitter's signature. Neither Tandem nor agave 4.5 adds
+/// that signature, and no public cluster activates the gate.
 pub const RETRANSMITTER_SIGNATURE: Pubkey = agave_feature_set::verify_retransmitter_signature::ID;
 
-/// Ids that agave 4.4 knows and agave 4.5 does not. A development genesis may have them active, and then their rules
-/// hold. A pending one is never activated, because the cluster's validators do not activate it either.
+/// The feature gates of agave 4.4 that agave 4.5 removed. Tandem applies one if a development genesis has it active. It
+/// never activates a pending one, because the cluster's agave 4.5 validators would not either.
 pub const WITHDRAWN: [Pubkey; 3] =
     [increase_tx_account_lock_limit::ID, alpenglow_fast_leader_handover::ID, enable_big_mod_exp_syscall::ID];
 
-/// A feature gate that Tandem never implements, with which tests make a node exit before an epoch boundary. Nobody has
-/// the key of this address, so only a genesis can create its feature account.
+/// A fake feature gate, for testing that a node exits before a gate that it does not implement activates. Nobody has
+/// the private key of this address, so only a genesis can create its feature account.
 pub const TEST_GATE: Pubkey = Pubkey::from_str_const("TandemTestGate11111111111111111111111111111");

@@ -17,7 +17,7 @@ use {
 /// The parts of a bank on which its inflation rate depends.
 #[derive(Clone, Copy, Debug)]
 pub struct InflationInputs<'a> {
-    /// The parameters from the genesis or the snapshot. SIMD-0607 ignores them.
+    /// The inflation parameters from the genesis or the snapshot. Integer inflation (SIMD-0607) ignores them.
     pub inflation: &'a Inflation,
     pub features: &'a FeatureSet,
     /// The bank's epoch. The inflation rate is computed for its first slot.
@@ -36,7 +36,7 @@ pub struct InflationRates {
 
 impl InflationInputs<'_> {
     /// Returns the inflation rewards for `rewarded_epoch`, in lamports (bank.rs: calculate_epoch_inflation_rewards).
-    /// Before SIMD-0607 floating point is part of consensus here: agave uses the same `powf` of the same libm.
+    /// Before SIMD-0607 this uses floating point, so it must call the same libm `powf` as agave to get equal results.
     pub fn epoch_lamports(&self, capitalization: u64, rewarded_epoch: Epoch) -> u64 {
         let Some(rate) = self.integer_rate() else {
             let epoch_years = self.slot_params.epoch_years(rewarded_epoch, self.schedule);
@@ -67,7 +67,8 @@ impl InflationInputs<'_> {
         self.features.is_active(&INTEGER_INFLATION).then(rate)
     }
 
-    /// Returns the slots of inflation so far. They begin an epoch before its activation, as that epoch was paid first.
+    /// Returns the slots in which inflation has accrued, up to the start of the bank's epoch. They begin one epoch
+    /// before inflation was activated, because the first rewards were paid for that earlier epoch.
     fn elapsed_slots(&self) -> Range<Slot> {
         let first_paid = self.schedule.get_epoch(inflation_start_slot(self.features)).saturating_sub(1);
         self.schedule.get_first_slot_in_epoch(first_paid)..self.schedule.get_first_slot_in_epoch(self.epoch)
@@ -80,7 +81,7 @@ pub fn inflation_years(inputs: &InflationInputs<'_>) -> f64 {
     inputs.slot_params.duration_years(slots.start, slots.end)
 }
 
-/// Doubles the taper, continuing from the current rate (SIMD-0550; bank.rs: `apply_double_disinflation_rate`).
+/// Makes inflation fall twice as fast from its rate at `years` (SIMD-0550; bank.rs: `apply_double_disinflation_rate`).
 pub fn with_double_disinflation(inflation: &Inflation, years: f64) -> Inflation {
     let mut doubled = *inflation;
     doubled.taper = double_disinflation_rate::TAPER;
@@ -103,7 +104,7 @@ fn inflation_start_slot(features: &FeatureSet) -> Slot {
 mod tests {
     use {super::*, crate::slot_params::SlotParams};
 
-    /// An epoch pays the validator rate at its end, times the capitalization, times its length in years.
+    /// An epoch's rewards are the validator inflation rate at its end, times the capitalization, times its years.
     #[test]
     fn first_epochs_of_a_development_cluster() {
         let schedule = EpochSchedule::custom(64, 64, false);

@@ -70,7 +70,7 @@ fn power(mut factor: u128, mut exponent: u64) -> u128 {
     result
 }
 
-/// Multiplies two factors of at most `ONE`. Only `ONE * ONE` overflows, and that product is `ONE`.
+/// Multiplies two fixed-point numbers of at most 1.0 (`ONE`). Only 1.0 * 1.0 overflows, so an overflow returns `ONE`.
 fn multiply(left: u128, right: u128) -> u128 {
     left.checked_mul(right).map_or(ONE, |product| product / ONE)
 }
@@ -102,7 +102,7 @@ mod tests {
 
     const EPOCH: u64 = 432_000;
 
-    /// A cluster that began with slots of 400 ms.
+    /// The inflation inputs of a test cluster whose genesis has slots of 400 ms.
     struct Cluster {
         features: FeatureSet,
         schedule: EpochSchedule,
@@ -128,7 +128,7 @@ mod tests {
             InflationInputs { inflation, features, epoch, schedule, slot_params }
         }
 
-        /// Returns the rate of a bank in `epoch`, and the rewards that it computes for the epoch before.
+        /// Returns the inflation rate of a bank in `epoch`, and the lamports of rewards for the epoch before.
         fn rate_and_rewards(&self, epoch: Epoch, capitalization: u64) -> (u128, u64) {
             (self.at(epoch).integer_rate().unwrap(), self.at(epoch).epoch_lamports(capitalization, epoch - 1))
         }
@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(doubled.rate_and_rewards(1130, capitalization), (33_358_158_291_313, 57_538_914_673_786));
     }
 
-    /// The expected numbers are those that Firedancer's test of its integer inflation holds for the same clusters.
+    /// Integer inflation gives the rates and rewards that Firedancer's own test expects for the same inputs.
     #[test]
     fn rates_and_rewards_agree_with_firedancer() {
         let capitalization = 625 * 10_u64.pow(15);

@@ -134,7 +134,7 @@ mod tests {
         schedule.iter().map(|leader| char::from(b'a' + leader.identity.to_bytes()[0])).collect()
     }
 
-    /// The values are from solana-leader-schedule 4.4.0 (vote_keyed.rs: test_repeated_leader_schedule_specific).
+    /// The schedule equals that in `test_repeated_leader_schedule_specific` of agave's solana-leader-schedule 4.4.0.
     #[test]
     fn agave_golden_schedule() {
         assert_eq!(letters(&schedule(8, 1, &[(0, 2), (1, 1)])), "aaabaaaa");

@@ -17,9 +17,9 @@ use {
 /// The consensus protocol under which an epoch's rewards were earned (alpenglow_epoch_type.rs).
 #[derive(Clone, Copy, Debug)]
 pub enum RewardMode<'a> {
-    /// Vote credits become points, which share the epoch's inflation.
+    /// Tower BFT: the epoch's inflation rewards are split in proportion to points, which are stake times vote credits.
     Tower,
-    /// Vote credits are lamports, which the vote account's delegators share.
+    /// Alpenglow: a vote account's credits are reward lamports, which are split among its delegators by stake.
     Alpenglow {
         /// The effective stake at the end of the epoch, for each vote account that was admitted to the next one.
         closing_stakes: &'a HashMap<Pubkey, u64>,
@@ -29,7 +29,7 @@ pub enum RewardMode<'a> {
     },
 }
 
-/// An epoch's total rewards in lamports, and the total points that share them.
+/// An epoch's total reward lamports and total points (stake times credits). Their ratio is what one point earns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PointValue {
     pub rewards: u64,
@@ -78,7 +78,7 @@ impl PointRules<'_> {
         self.earned(stake, vote).points
     }
 
-    /// Calculates a stake's rewards, or `None` if it needs no write (inflation_rewards/mod.rs: `redeem_rewards`).
+    /// Calculates a stake's rewards, or `None` if its account is unchanged (inflation_rewards: `redeem_rewards`).
     pub fn redeem(
         &self,
         stake: &Stake,
@@ -110,7 +110,7 @@ impl PointRules<'_> {
         Some(RedeemedStake { stake, staker_lamports, voter_lamports })
     }
 
-    /// Returns whether a stake whose vote account is gone must be written, because rent reduces its delegation.
+    /// Returns whether a stake without a vote account must still be stored, because rent reduces its delegation.
     pub fn needs_rent_adjustment(&self, stake: &Stake, balance: Balance) -> bool {
         let delegated = stake.delegation.stake;
         let status = self.math.status(&stake.delegation, self.rewarded_epoch, self.history);
@@ -194,7 +194,7 @@ impl PointRules<'_> {
         }
     }
 
-    /// Sums the points up to the Alpenglow migration marker, and also returns whether it found that marker.
+    /// Sums the Tower BFT points in `credits` up to the entry that marks Alpenglow's start. True means it was found.
     fn tower_part<'a>(&self, stake: &Stake, credits: &mut impl Iterator<Item = &'a EpochCredits>) -> (Earnings, bool) {
         let mut earned = Earnings { new_credits_observed: stake.credits_observed, ..Earnings::nothing() };
         for entry in credits {
@@ -265,7 +265,7 @@ struct Payout {
     new_credits_observed: u64,
 }
 
-/// Returns the voter's and the staker's share. Each is rounded down, and the remainder is not paid.
+/// Splits a reward into the validator's commission and the staker's share. Both round down, and the rest is not paid.
 fn commission_split(commission_bps: u16, lamports: u64) -> (u64, u64) {
     match u128::from(commission_bps.min(10_000)) {
         0 => (0, lamports),

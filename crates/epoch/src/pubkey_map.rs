@@ -6,8 +6,8 @@ use {
     tandem_types::Pubkey,
 };
 
-/// A sharded copy-on-write map. A clone's first change copies the list of shards and one shard's recent changes. Keys
-/// are sharded by their leading bits, so iteration is in key order.
+/// A copy-on-write map, sharded by the keys' leading bits so that iteration is in key order. The first write after a
+/// clone copies only the list of shards and the recent writes of one shard.
 #[derive(Clone, Debug)]
 pub struct PubkeyMap<V> {
     shards: Arc<Vec<Arc<Shard<V>>>>,
@@ -135,13 +135,13 @@ impl<V: Clone> PubkeyMap<V> {
         Some(old)
     }
 
-    /// Returns the value of `key` for a change that clones of the map do not see.
+    /// Returns a mutable reference to the value of `key`. Changes through it do not affect clones of the map.
     pub fn get_mut(&mut self, key: &Pubkey) -> Option<&mut V> {
         let value = self.get(key)?.clone();
         self.shard_mut(key).changes.entry(*key).or_insert(Some(value)).as_mut()
     }
 
-    /// Returns an unshared copy of the key's shard. If it has many recent writes, they are merged into its base first.
+    /// Returns the key's shard for writing, after merging its `changes` into its sorted array if there are many.
     fn shard_mut(&mut self, key: &Pubkey) -> &mut Shard<V> {
         let shard = &mut Arc::make_mut(&mut self.shards)[shard_of(key)];
         if shard.changes.len() >= CHANGES_MAX {
@@ -162,7 +162,7 @@ impl<V: Clone> FromIterator<(Pubkey, V)> for PubkeyMap<V> {
 }
 
 impl<V: PartialEq> PubkeyMap<V> {
-    /// Returns the keys that were added, changed or removed since `earlier` was cloned. Shared shards are not read.
+    /// Returns the keys whose entries differ from those in `earlier`, an older clone. It skips shards that both share.
     pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Pubkey> {
         let shards = self.shards.iter().zip(earlier.shards.iter()).filter(|(now, then)| !Arc::ptr_eq(now, then));
         shards.flat_map(move |(now, then)| {
@@ -183,10 +183,10 @@ fn shard_of(key: &Pubkey) -> usize {
     usize::from(u16::from_be_bytes([first, second]) >> (16 - SHARD_BITS))
 }
 
-/// The key bits that select a shard. A million stake accounts give 4,000 per shard, and a write copies only its shard.
+/// The number of leading key bits that select a shard. With a million stake accounts, a shard has about 4,000.
 const SHARD_BITS: u32 = 8;
 const SHARDS: usize = 1 << SHARD_BITS;
-/// The writes after which a shard's sorted array is rebuilt. Blocks that pay stake rewards make about 16 each.
+/// The number of changed keys at which a shard's sorted array is rebuilt. Stake rewards change about 16 per block.
 const CHANGES_MAX: usize = 128;
 
 #[cfg(test)]

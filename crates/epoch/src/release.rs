@@ -1,6 +1,6 @@
-//! The feature gates of the agave release that Tandem follows (`AGAVE_RELEASE`), and of the release before it.
+//! The feature gates of the agave release that Tandem matches (`AGAVE_RELEASE`), and of the release before it.
 //!
-//! The linked `agave-feature-set` crate is a pre-release between the two, so both lists are derived from its list.
+//! Tandem links a pre-release of `agave-feature-set` from between the two, so both lists are derived from that crate's.
 
 use {
     crate::gate_ids::{self as ids, WITHDRAWN},
@@ -55,7 +55,7 @@ impl AgaveRelease {
         }
     }
 
-    /// Returns the first four bytes of the hash of all gate ids, in ascending order.
+    /// Returns the release's feature-set id: the first four bytes of the hash of its sorted feature gate ids.
     pub fn feature_set(self) -> u32 {
         let hash = self.gates().iter().fold(Sha256::new(), Digest::chain_update).finalize();
         u32::from_le_bytes([hash[0], hash[1], hash[2], hash[3]])

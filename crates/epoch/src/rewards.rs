@@ -29,11 +29,11 @@ pub struct RewardInputs<'a> {
     pub stakes: &'a StakesCache,
     /// The stake history, including the entry of `rewarded_epoch` (`EpochActivation::history`).
     pub history: &'a StakeHistory,
-    /// The admitted vote accounts at the end of the rewarded epoch, which supply the credits.
+    /// The vote accounts admitted (SIMD-0357) at the end of the rewarded epoch. Vote credits are read from them.
     pub distribution_votes: &'a VoteAccounts,
     /// The vote accounts at the start of the rewarded epoch, from the new epoch's epoch stakes.
     pub rewarded_votes: Option<&'a VoteAccounts>,
-    /// The vote accounts one epoch before the rewarded epoch began, which supply the delayed commission rates.
+    /// The vote accounts one epoch before the rewarded epoch began. `delay_commission_updates` uses their commissions.
     pub snapshot_votes: Option<&'a VoteAccounts>,
     pub features: EpochFeatures,
     pub rent: &'a Rent,
@@ -49,17 +49,17 @@ pub struct StakeReward {
     pub lamports: u64,
     /// The stake's share of its vote account's block revenue (SIMD-0123). These lamports are not newly minted.
     pub revenue: u64,
-    /// The commission that the reward entry shows. It is `None` once custom commission collectors are active.
+    /// The commission rate that is reported with this reward, or `None` once SIMD-0232 (custom collectors) is active.
     pub commission_bps: Option<u16>,
 }
 
-/// The total commission for one collector, from all vote accounts that name it.
+/// The total commission owed to one collector account, from all vote accounts that send their commission there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Commission {
     pub commission_bps: Option<u16>,
     pub lamports: u64,
     pub burned_lamports: u64,
-    /// Whether the collector is the vote account itself, which needs no validity check.
+    /// Whether the vote account receives its own commission. Any other recipient must be validated before it is paid.
     pub is_vote_account: bool,
 }
 
@@ -91,12 +91,12 @@ pub struct CommissionPayments {
 }
 
 impl CommissionPayments {
-    /// Returns the lamports that the EpochRewards sysvar counts as distributed in the first block.
+    /// Returns the commission lamports, paid or burned, that the EpochRewards sysvar counts as distributed.
     pub fn accounted_lamports(&self) -> u64 {
         self.distributed_lamports.saturating_add(self.incinerator_lamports).saturating_add(self.burned_lamports)
     }
 
-    /// Returns the lamports that commissions add to the capitalization. The incinerator's part is burned at the freeze.
+    /// Returns the lamports that commissions add to the capitalization, including those paid to the incinerator.
     pub fn minted_lamports(&self) -> u64 {
         self.distributed_lamports.saturating_add(self.incinerator_lamports)
     }
@@ -203,7 +203,7 @@ pub trait CommissionAccounts {
 
 struct Redemption {
     reward: StakeReward,
-    /// The collector and its commission. It is `None` for block revenue alone, whose commission is already paid.
+    /// The recipient and amount of the commission on the inflation reward. `None` if only block revenue was earned.
     commission: Option<(Pubkey, Commission)>,
 }
 
@@ -218,7 +218,7 @@ impl<'a> RewardInputs<'a> {
         }
     }
 
-    /// Returns a stake's share of block revenue. Tower BFT burns it instead (calculation.rs: `calculate_block_reward`).
+    /// Returns a stake's share of block revenue, or 0 under Tower BFT, which burns it (`calculate_block_reward`).
     fn revenue(&self, account: &StakeAccount) -> u64 {
         let RewardMode::Alpenglow { closing_stakes, .. } = self.reward_mode else { return 0 };
         let delegation = account.delegation();
@@ -247,7 +247,8 @@ impl<'a> RewardInputs<'a> {
     }
 }
 
-/// Returns the delegations that may earn rewards. Omitting inactive ones (SIMD-0599) can change the partition count.
+/// Returns the delegations that may earn rewards. Under SIMD-0599 inactive ones must be left out, because including
+/// them could change the number of blocks over which the rewards are paid.
 fn delegations<'a>(inputs: &RewardInputs<'a>) -> Vec<(&'a Pubkey, &'a StakeAccount)> {
     let math = inputs.features.stake_math;
     let all = inputs.stakes.par_delegations();
@@ -257,8 +258,8 @@ fn delegations<'a>(inputs: &RewardInputs<'a>) -> Vec<(&'a Pubkey, &'a StakeAccou
     all.filter(|(_, account)| !math.is_inert(account.delegation(), inputs.rewarded_epoch, inputs.history)).collect()
 }
 
-/// Computes the rewards on all cores, and gives them to `take` in the order of the delegations. It works in batches,
-/// because the page faults of one list of all results would cost more than the arithmetic.
+/// Computes each delegation's reward on all cores, and passes the results to `take` in order. It works in batches,
+/// because allocating memory for all results at once would cost more in page faults than the computation takes.
 fn redeem_all(
     inputs: &RewardInputs<'_>,
     delegations: &[(&Pubkey, &StakeAccount)],

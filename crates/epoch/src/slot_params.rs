@@ -18,12 +18,12 @@ pub struct CostLimits {
     pub allocated_bytes: u64,
 }
 
-/// The timing and block limits for one slot duration (slot_params.rs). `entry_bytes_max` binds only the leader.
+/// The timing and block limits for one slot duration (agave's slot_params.rs). Only leaders enforce `entry_bytes_max`.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct SlotParams {
     pub ns_per_slot: u128,
     pub slots_per_year: f64,
-    /// The nominal hashes per tick. Read it with `hashes_per_tick_after`, since low-power PoH must stay low-power.
+    /// The nominal PoH hashes per tick. Use `hashes_per_tick_after`, which keeps `None` for a low-power PoH cluster.
     pub hashes_per_tick: Option<u64>,
     base_limits: CostLimits,
     pub data_shreds_max: u32,
@@ -49,7 +49,8 @@ impl SlotParams {
         }
     }
 
-    /// Returns the new hashes per tick of a cluster that had `current` (bank.rs: `apply_slot_time_persistent_changes`).
+    /// Returns the PoH hashes per tick after a switch to these parameters. A cluster whose `current` value is `None`
+    /// (low-power PoH) keeps `None` (agave's bank.rs: `apply_slot_time_persistent_changes`).
     pub fn hashes_per_tick_after(&self, current: Option<u64>) -> Option<u64> {
         current.and(self.hashes_per_tick)
     }
@@ -116,7 +117,7 @@ impl SlotParamsTable {
         duration.saturating_add((u128::from(last - cursor) + 1).saturating_mul(row.ns_per_slot))
     }
 
-    /// Returns the duration of the slots `first..end` in years. The additions round, so consensus fixes their order.
+    /// Returns the duration of the slots `first..end` in years. Floats round, so it must add them in agave's order.
     pub fn duration_years(&self, first: Slot, end: Slot) -> f64 {
         if first >= end {
             return 0.0;

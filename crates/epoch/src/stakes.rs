@@ -77,7 +77,7 @@ fn read_stake(data: &[u8]) -> Option<Stake> {
 pub struct StakesCache {
     vote_accounts: VoteAccounts,
     delegations: PubkeyMap<CachedStake>,
-    /// The effective stake of each vote account, including missing accounts, which may be recreated.
+    /// The effective stake delegated to each vote address. Closed vote accounts stay listed, as they may be recreated.
     delegated: PubkeyMap<u64>,
     epoch: Epoch,
     history: Arc<StakeHistory>,
@@ -86,11 +86,11 @@ pub struct StakesCache {
 #[derive(Clone, PartialEq, Debug)]
 struct CachedStake {
     account: StakeAccount,
-    /// The stake that this delegation added to `delegated`, so that its removal subtracts the same amount.
+    /// The delegation's effective stake as counted in its vote account's total, to subtract again when it is removed.
     effective: u64,
 }
 
-/// The stakes of a new epoch. Rewards are calculated from them before they are applied to the stakes cache.
+/// The stakes of a new epoch, not yet applied to the stakes cache because rewards must be calculated first.
 #[derive(Clone, PartialEq, Debug)]
 pub struct EpochActivation {
     pub history: Arc<StakeHistory>,
@@ -132,8 +132,8 @@ impl StakesCache {
         cache
     }
 
-    /// Builds a stakes cache from stake accounts in parallel, and leaves vote accounts to `update`. `keys` must be
-    /// distinct. `read` gets them sorted, and reports each stake account with the index of its key.
+    /// Builds a stakes cache in parallel from the stake accounts at the distinct `keys`. `read` gets the keys sorted,
+    /// and passes each key's index and account to its callback. Add the vote accounts afterwards with `update`.
     pub fn from_stake_accounts(
         mut keys: Vec<Pubkey>,
         read: impl FnOnce(&[Pubkey], &(dyn Fn(usize, Option<StakeAccount>) + Sync)),
@@ -261,7 +261,7 @@ impl StakesCache {
         vote_accounts.admitted(MAX_ADMITTED_VOTE_ACCOUNTS, balance_min, features.block_revenue_sharing)
     }
 
-    /// Returns epoch stakes from the cache's current state, for slot 0 and for epochs that no ancestor computed.
+    /// Builds an epoch's stakes from the cache as it is now, for slot 0 or when no ancestor bank has computed them.
     pub fn epoch_stakes(
         &self,
         leader_schedule_epoch: Epoch,
@@ -317,7 +317,7 @@ fn delegated_by_vote(delegations: &PubkeyMap<CachedStake>) -> PubkeyMap<u64> {
     sums.into_iter().filter(|(_, stake)| *stake > 0).collect()
 }
 
-/// Sums `part` of each delegation by vote account, in parallel.
+/// Returns for each vote account the sum of `part(delegation)` over its delegations, computed in parallel.
 fn by_vote<T: Default + Send>(
     delegations: &PubkeyMap<CachedStake>,
     add: fn(T, T) -> T,

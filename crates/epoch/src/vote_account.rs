@@ -40,7 +40,7 @@ impl VoteAccount {
         Self::parse_any_size(account)
     }
 
-    /// Reads a vote account from a snapshot's epoch stakes. Firedancer stores those without their unused bytes.
+    /// Parses a vote account without checking its size, because Firedancer's snapshots truncate those in epoch stakes.
     pub fn parse_any_size(account: &AccountSharedData) -> Result<Self, VoteAccountError> {
         if !vote::check_id(account.owner()) {
             return Err(VoteAccountError::WrongOwner(*account.owner()));

@@ -1,4 +1,4 @@
-//! Vote accounts with the stake delegated to each, and the admission filter over them.
+//! Vote accounts with their delegated stakes, and the filter that admits them to an epoch's stakes (SIMD-0357).
 
 use {
     crate::{features::EpochFeatures, pubkey_map::PubkeyMap, slot_params::SlotParams, vote_account::VoteAccount},
@@ -55,9 +55,9 @@ impl VoteAccounts {
         self.iter().max_by_key(|(vote, stake, _)| (*stake, **vote)).map(|(vote, _, account)| (vote, account))
     }
 
-    /// Returns the `count_max` most staked accounts that have stake, a BLS key and the `balance_min` for their size
-    /// (SIMD-0357; vote_account.rs: clone_and_filter_for_vat). A tie at the cutoff excludes all tied accounts, so that
-    /// addresses never decide. With `revenue_is_shared`, pending delegator rewards do not count as balance (SIMD-0123).
+    /// Returns the vote accounts admitted to an epoch: the `count_max` most staked ones that have stake, a BLS key and
+    /// `balance_min(data size)` lamports (SIMD-0357; `clone_and_filter_for_vat`). Accounts tied at the cutoff are all
+    /// excluded. With `revenue_is_shared`, pending delegator rewards do not count as balance (SIMD-0123).
     pub fn admitted(
         &self,
         count_max: usize,
@@ -106,7 +106,7 @@ impl FromIterator<(Pubkey, (u64, VoteAccount))> for VoteAccounts {
     }
 }
 
-/// Returns the balance for admission to an epoch (SIMD-0357): rent exemption, plus Alpenglow's admission ticket.
+/// Returns the lamports a vote account needs to enter an epoch: rent exemption plus Alpenglow's fee (SIMD-0357).
 pub fn admission_balance_min(rent: &Rent, features: &EpochFeatures, params: &SlotParams, bytes: usize) -> u64 {
     let rent_min = rent.minimum_balance(bytes);
     if features.alpenglow { rent_min.saturating_add(params.admission_ticket_lamports) } else { rent_min }
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(keys(&all.admitted(10, |_| 100, true)), [1]);
     }
 
-    /// Under SIMD-0701, admission needs rent exemption for the account's actual size, plus one admission ticket.
+    /// A V5 vote account (SIMD-0701) is smaller, so it needs less rent, and a lower balance admits it to an epoch.
     #[test]
     fn the_smaller_layout_needs_a_smaller_balance() {
         let features = EpochFeatures { alpenglow: true, ..EpochFeatures::default() };

@@ -8,7 +8,7 @@ use {
 /// The version of a vote state. The number is the tag in the account's first four bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteStateVersion {
-    /// The version in old genesis files. The runtime does not treat it as a vote account.
+    /// The vote state layout in old genesis files. The runtime does not count such an account as a vote account.
     V0_23_5 = 0,
     V1_14_11 = 1,
     V3 = 2,
@@ -41,9 +41,9 @@ pub struct VoteState {
     pub version: VoteStateVersion,
     pub node: Pubkey,
     pub authorized_withdrawer: Pubkey,
-    /// The recipient of the inflation commission. Before V4 it is `None`, and the vote account collects.
+    /// The recipient of the inflation commission. It is `None` before V4, where the vote account itself is paid.
     pub inflation_rewards_collector: Option<Pubkey>,
-    /// The recipient of block fees. Before V4 it is `None`, and the identity collects.
+    /// The recipient of block fees. It is `None` before V4, where the validator's identity account is paid.
     pub block_revenue_collector: Option<Pubkey>,
     /// The inflation commission in basis points. It can exceed 10,000, because versions before V4 store up to 255 %.
     pub inflation_rewards_commission_bps: u16,

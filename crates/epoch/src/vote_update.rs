@@ -1,4 +1,4 @@
-//! Updates vote accounts under Alpenglow, where the bank does so from footer certificates, without the vote program.
+//! Writes votes and rewards into vote accounts. Under Alpenglow the bank does this from a block footer's certificates.
 
 use {
     solana_account::{AccountSharedData, ReadableAccount},
@@ -11,7 +11,7 @@ use {
 /// The epoch credits entry that separates Tower BFT credits from Alpenglow's (agave-votor-messages migration.rs).
 pub(crate) const ALPENGLOW_MARKER: (Epoch, u64, u64) = (u64::MAX, u64::MAX, u64::MAX);
 
-/// A vote account while a block's votes are written into it.
+/// A deserialized vote account into which the bank writes the Alpenglow votes and rewards of one block.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VoteUpdate {
     account: AccountSharedData,

@@ -9,7 +9,7 @@ pub struct WeightedIndex {
     /// The sums of the weights up to and including each index.
     sums: Vec<u64>,
     total: u64,
-    /// The rejection threshold for the low half of a draw's product. It avoids bias if `total` does not divide 2^64.
+    /// A random number `r` is drawn again if the low 64 bits of `r * total` exceed this limit, which avoids bias.
     zone: u64,
 }
 
@@ -48,7 +48,7 @@ mod tests {
         rand_chacha::{ChaChaRng, rand_core::SeedableRng},
     };
 
-    /// The expected values are from agave-random 4.4.0 (weighted.rs: `test_weighted_u64_index_example`).
+    /// The sampler draws the same indexes as in `test_weighted_u64_index_example` of agave-random 4.4.0.
     #[test]
     fn same_draws_as_rand_0_8() {
         for (count, power, expected) in [

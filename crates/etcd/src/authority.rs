@@ -1,4 +1,4 @@
-//! Creates a certificate authority and issues certificates, for `validator certs`, the playground and the tests.
+//! Creates a certificate authority and issues TLS certificates for etcd, for `validator certs` and local clusters.
 
 use {
     rcgen::{
@@ -158,7 +158,7 @@ impl Error for PkiError {}
 mod tests {
     use {super::*, std::process::Command};
 
-    /// Only openssl is run, because cfssl writes the same key formats.
+    /// A CA with an RSA or EC key from openssl can issue certificates. That covers cfssl, whose formats are the same.
     #[test]
     fn an_authority_of_openssl_or_cfssl_signs() {
         for (made, form) in [

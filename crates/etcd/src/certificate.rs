@@ -39,8 +39,8 @@ impl Certificate {
         (self.not_after - now()).div_euclid(24 * 3600)
     }
 
-    /// Returns the certificate that decides when a PEM file expires. In a CA file that is the last to expire, as an old
-    /// CA stays while it is replaced. In a chain it is the first, as a chain needs all its certificates.
+    /// Returns the certificate whose expiry makes a PEM file unusable. In a CA file that is the last to expire, because
+    /// one valid CA is enough. In a chain it is the first to expire, because all must be valid.
     pub fn decisive(path: &Path, is_authority_file: bool) -> Result<Self, FileError> {
         let (all, expiry) = (Self::read(path)?.into_iter(), |certificate: &Self| certificate.not_after);
         let found = if is_authority_file { all.max_by_key(expiry) } else { all.min_by_key(expiry) };

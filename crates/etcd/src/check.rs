@@ -25,7 +25,7 @@ pub struct CheckReport {
 pub enum CheckError {
     #[error("etcd certificate file {0}")]
     File(FileError),
-    /// No etcd member is usable. `lines` has each one's reason, and `is_outage` is whether one may recover by itself.
+    /// No etcd member is usable. `lines` says why for each. `is_outage` means that one may recover without an operator.
     #[error("no etcd member can be used:\n{}", .lines.join("\n"))]
     NoMember { lines: Vec<String>, is_outage: bool },
     #[error("the etcd endpoints belong to different clusters ({0}): name the members of one cluster only")]
@@ -77,11 +77,11 @@ impl EtcdKv {
     }
 }
 
-/// The warning that restores are harder to detect, for an etcd that refuses status requests.
+/// The warning for an etcd that refuses status requests, which the client uses to detect a restore from a backup.
 pub const STATUS_REFUSED: &str = "this etcd shows its status only to root. Votes are recorded as usual, but a restore \
     that keeps the cluster id is noticed only by older revisions and votes";
 
-/// Returns a member's cluster id and the warnings about it.
+/// Probes one etcd member. Returns its etcd cluster id and warnings for the operator, such as active alarms.
 async fn ask(core: &Core, member: &Member, deadline: Duration) -> Result<(u64, Vec<String>), MemberFailure> {
     let report = within(deadline, Probe::default().run(core, member)).await??;
     let store_id = report.header?.cluster_id();

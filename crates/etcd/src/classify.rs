@@ -1,5 +1,5 @@
-//! Classifies a failed write as not applied, refused, or of unknown outcome. This crate's safety rests on one rule: an
-//! error that is not certainly one of the first two has an unknown outcome.
+//! Classifies a failed etcd write as not applied, refused, or possibly applied. Any doubtful error must count as
+//! possibly applied, because callers rely on the other two classes to mean that etcd's data is unchanged.
 
 use {
     crate::{certificate::Certificate, tls::TlsFiles},
@@ -10,7 +10,7 @@ use {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Failure {
-    /// The request was not applied, and another member may be able to apply it.
+    /// This etcd member did not apply the request, so it may be sent to another member.
     NotDone(String),
     /// etcd rejected the request, and every other member would do so too.
     Refused(String),
@@ -20,7 +20,7 @@ pub(crate) enum Failure {
     Unknown(String),
 }
 
-/// No connection could be made, so nothing was sent.
+/// The reason why no connection to an etcd member could be made. The request was therefore never sent.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectFailure {
     #[error("no TCP connection: {0}")]
@@ -92,7 +92,7 @@ fn classify_status(status: &Status, tls: Option<&TlsFiles>) -> Failure {
     }
 }
 
-/// Returns true if no connection was made because of a certificate or a name.
+/// Returns whether connecting to etcd failed because of a TLS error, such as a bad certificate or server name.
 pub(crate) fn is_tls_failure(error: &etcd_client::Error) -> bool {
     let etcd_client::Error::GRpcStatus(status) = error else { return false };
     match connect_failure(status) {

@@ -1,5 +1,5 @@
-//! Reads the status and measures the latency of every endpoint, for `doctor`. The timed transaction changes nothing,
-//! because its compare never holds. But it contains a write, so it goes through etcd's log to disk as a vote does.
+//! Reads the status and measures the latency of every etcd endpoint, for the `doctor` command. It times a write whose
+//! condition is always false: that changes no key, but etcd still replicates it and syncs it to disk like a real write.
 
 use {
     crate::{
@@ -113,7 +113,7 @@ async fn examine(core: &Core, member: &Member, deadline: Duration) -> Result<Mem
     })
 }
 
-/// Returns a write whose compare always fails, because no key reaches the highest possible revision.
+/// Returns an etcd write that never takes effect, because it requires a key to have the highest possible revision.
 fn failing_write() -> Txn {
     Txn::new()
         .when([Compare::mod_revision(PROBE_KEY, CompareOp::Equal, i64::MAX)])
@@ -130,6 +130,6 @@ fn latency(mut samples: Vec<Duration>) -> Latency {
 }
 
 const SAMPLES: usize = 30;
-/// The fewest latency samples per etcd member. Distant ones get fewer, so that `doctor` does not take a minute.
+/// The fewest latency samples per etcd member. Beyond these, sampling of a slow member stops after `SAMPLING_TIME`.
 const SAMPLES_MIN: usize = 3;
 const SAMPLING_TIME: Duration = Duration::from_secs(2);

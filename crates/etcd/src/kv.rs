@@ -1,8 +1,8 @@
 //! Sends transactions to etcd's members from any thread.
 //!
-//! A read is hedged: the next member is asked when the first is slow. A write goes to one member at a time, and to the
-//! next only if it certainly was not applied. An unanswered write is `Unknown`, which the caller resolves by reading
-//! back under its compare. It is sent again only if the caller allows that (`repeat.rs`).
+//! A read is also sent to the next member if the first is slow. A write goes to the next member only if it certainly
+//! was not applied. An unanswered write returns `Unknown`, and the caller must read etcd to learn whether it was
+//! applied. Such a write is sent again only if the caller allows that (`repeat.rs`).
 
 use {
     crate::{
@@ -39,7 +39,7 @@ use {
 pub struct EtcdKv {
     pub(crate) core: Arc<Core>,
     pub(crate) threads: Arc<Threads>,
-    /// Whether an overdue transaction is sent again. See [`EtcdKv::repeating`].
+    /// Whether a transaction is sent to etcd again when its answer is overdue. See [`EtcdKv::repeating`].
     pub(crate) repeats: bool,
 }
 
@@ -87,7 +87,7 @@ impl EtcdKv {
         read(&self.core.members().iter().map(|member| member.metrics()).collect::<Vec<_>>())
     }
 
-    /// Rereads the certificate files and logs their problems, as each new connection does. Open connections stay.
+    /// Rereads the TLS certificate files and logs their problems. Open connections to etcd are not affected.
     pub fn reload_certificates(&self) {
         if let Some(tls) = &self.core.tls {
             tls.config();
@@ -208,7 +208,7 @@ impl Core {
         members.get(self.best.load(Ordering::Relaxed)).unwrap_or(&members[0]).clone()
     }
 
-    /// Performs a transaction. A read is hedged, and a write goes to one member at a time.
+    /// Performs an etcd transaction. A slow read is sent to further members too, but a write goes to one at a time.
     pub(crate) async fn txn(self: Arc<Self>, store: Option<u64>, txn: &Txn, end: Instant) -> Result<TxnReply, KvError> {
         self.measure_if_due();
         if only_reads(txn) { self.read(store, txn, end).await } else { self.write(store, txn, end).await }
@@ -316,7 +316,7 @@ impl Core {
 
 enum Read {
     Answer(TxnResponse),
-    /// The cluster has the expected id, but its data was restored from a backup.
+    /// etcd has the expected cluster id, but its data was restored from a backup.
     Restored(u64),
 }
 

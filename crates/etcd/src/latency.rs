@@ -1,8 +1,8 @@
-//! Measures how fast each member answers, so that the client uses the fastest one and its timeouts follow the distance.
+//! Measures each etcd member's latency, so that the client prefers the fastest one and scales its timeouts to match.
 //!
-//! The measurement is a linearizable read. Like a write, it travels from the member to the leader and on to a quorum,
-//! so a member that is paused or cut off cannot answer it. It also keeps a checked connection open to every member,
-//! which saves five round trips when the client has to switch.
+//! It times a linearizable read. Like a write, that needs etcd's leader and a quorum, so a member that is paused or cut
+//! off cannot answer it. Measuring also keeps a connection open to every member, which saves the five round trips of
+//! connecting when the client has to switch members.
 
 use {
     crate::{kv::Core, member::Member, restore_detector::PROBE_KEY},
@@ -21,7 +21,7 @@ use {
 pub(crate) struct Schedule(Mutex<Instant>);
 
 impl Schedule {
-    /// Creates a schedule whose first latency measurement is delayed, so that a short command sends nothing extra.
+    /// Schedules the first latency measurement after a delay, so that a short-lived CLI command never makes one.
     pub(crate) fn new() -> Self {
         Self(Mutex::new(Instant::now() + FIRST_AFTER))
     }
@@ -37,14 +37,14 @@ impl Schedule {
 }
 
 impl Core {
-    /// Starts a measurement of all members in the background, if one is due.
+    /// Starts measuring the latency of all etcd members in the background, if a measurement is due.
     pub(crate) fn measure_if_due(self: &Arc<Self>) {
         if self.members().len() > 1 && self.schedule.take_turn() {
             tokio::spawn(self.clone().measure_all());
         }
     }
 
-    /// Returns the time within which a healthy store answers. It is zero before the first measurement.
+    /// Returns how long a healthy etcd may take: 1.5 times the fastest member's latency, or zero if none is measured.
     pub(crate) fn expected_latency(&self) -> Duration {
         let fastest = self.members().iter().filter_map(|member| member.round_trips.usual()).min();
         fastest.unwrap_or_default() * 3 / 2

@@ -1,7 +1,7 @@
-//! Moves etcd's leadership to the member on this machine, where a write then takes one round trip instead of two.
+//! Makes the etcd member on this machine etcd's leader, so that a write takes one network round trip instead of two.
 //!
-//! Only the current leader accepts the request. etcd 3.4.23 accepts it from any client that may connect, also with
-//! authentication on. Current releases demand the root role. The caller then gets etcd's error.
+//! Only the current leader accepts the request. With authentication on, etcd 3.4.23 accepts it from any client, but
+//! current releases require the root role. Without that role, the caller gets etcd's error.
 
 use {
     crate::{

@@ -1,5 +1,5 @@
-//! Manages this process's only lease, which is granted at the first `PutLeased` and renewed while the process runs. It
-//! serves hints such as the heartbeat, and safety never depends on it.
+//! Manages this process's only etcd lease, which is granted at the first `PutLeased` and renewed until the process
+//! ends. Leased keys, such as the heartbeat, only show that it is alive. Double-vote protection does not use them.
 
 use {
     crate::{classify::Failure, kv::Core},
@@ -24,7 +24,7 @@ impl Lease {
         Self { ttl, id: Mutex::new(None) }
     }
 
-    /// Forgets a lease that the store no longer has, unless another was granted meanwhile.
+    /// Forgets the lease `lost`, which etcd no longer has. Does nothing if a newer lease has replaced it meanwhile.
     pub(crate) async fn forget(&self, lost: Option<i64>) {
         let mut id = self.id.lock().await;
         if *id == lost {

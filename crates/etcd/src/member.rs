@@ -1,10 +1,10 @@
-//! Manages the connection to one endpoint and tracks its health.
+//! Manages the connection to one etcd member and tracks its health.
 //!
-//! Each member has its own channel, because the client library's balancer keeps sending to dead members. Our own
-//! connector reloads certificates, enforces deadlines and tells failures apart.
+//! Each member has its own gRPC channel, because the client library's balancer keeps sending to dead members. A custom
+//! connector reloads certificates, enforces deadlines and reports why a connection failed.
 //!
-//! A channel never reconnects, so it reaches exactly one etcd process and one store. A member that was restored from a
-//! backup is a new process, so a write meant for the old store cannot reach the restored one.
+//! A channel never reconnects, so it reaches exactly one etcd process. Restoring a backup starts a new process, so a
+//! write on a channel that was opened before the restore cannot reach the restored data.
 
 use {
     crate::{
@@ -81,7 +81,7 @@ struct Health {
     answered_ms: AtomicU64,
     failed_ms: AtomicU64,
     slow_ms: AtomicU64,
-    /// The certificate that the member has shown on the first connection.
+    /// The TLS certificate that the etcd member presented on the first connection, in DER.
     certificate: OnceLock<Vec<u8>>,
 }
 
@@ -90,7 +90,7 @@ struct Health {
 pub(crate) struct RoundTrips(Mutex<[Option<Duration>; 2]>);
 
 impl RoundTrips {
-    /// Returns the shorter of the last two measurements, so that one lost packet changes nothing.
+    /// Returns the shorter of the last two round-trip times, so that one lost packet does not make a member look slow.
     pub(crate) fn usual(&self) -> Option<Duration> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().flatten().min().copied()
     }
@@ -114,12 +114,12 @@ impl Session {
         Ok(Self { client, wire, origin: OnceCell::new() })
     }
 
-    /// Returns the cluster behind this connection, if `ask_origin` has found it.
+    /// Returns the id and restore status of the connected etcd cluster, or `None` until `ask_origin` has succeeded.
     pub(crate) fn origin(&self) -> Option<Origin> {
         self.origin.get().copied()
     }
 
-    /// Finds out which cluster is behind this connection, and caches the answer.
+    /// Finds out the connected etcd's cluster id and whether it was restored from a backup, and caches the result.
     pub(crate) async fn ask_origin(&self, restore_detector: &RestoreDetector) -> Result<Origin, etcd_client::Error> {
         self.origin.get_or_try_init(|| restore_detector.ask(&self.client)).await.copied()
     }
@@ -232,8 +232,8 @@ impl Member {
         at != 0 && self.now_ms().saturating_sub(at) < SUSPECT_MS
     }
 
-    /// Returns whether the member is connected and has just answered. Otherwise it is probed with a read before it gets
-    /// a write, because a failed read leaves no unknown outcome.
+    /// Returns whether the etcd member is connected and answered within `FRESH_MS`. If not, the client tests it with a
+    /// read before writing, because after a write to a dead member it could not tell whether the write was applied.
     pub(crate) fn is_fresh(&self) -> bool {
         let answered = self.health.answered_ms.load(Ordering::Relaxed);
         self.health.open.load(Ordering::Relaxed) > 0
@@ -364,8 +364,9 @@ impl AsyncWrite for Connection {
 /// The ping interval. etcd may disconnect clients that ping faster than its `--grpc-keepalive-min-time` of 5 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(6);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest wait for the server's first byte, because a proxy may wait for us to send first.
+/// How long a new TLS connection waits for etcd's first byte, which shows that our certificate was accepted. The wait
+/// is limited, because a proxy in front of etcd may stay silent until we send.
 const FIRST_BYTE_WAIT: Duration = Duration::from_millis(300);
-/// The idle time after which an etcd member is probed before a write. A voting node writes several times a second.
+/// The milliseconds without an answer after which an etcd member is tested with a read before it is sent a write.
 const FRESH_MS: u64 = 1000;
 const SUSPECT_MS: u64 = 5000;

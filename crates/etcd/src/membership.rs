@@ -1,4 +1,4 @@
-//! Lists and changes the members of an etcd cluster, and lets a running client follow such a change.
+//! Lists and changes the members of an etcd cluster, and updates a running client's endpoints to match.
 
 use {
     crate::{
@@ -11,7 +11,7 @@ use {
     std::{future::Future, io, time::Duration},
 };
 
-/// The cluster as seen by a member that is part of a quorum.
+/// The members and the leader of an etcd cluster, as reported by one member that is part of a quorum.
 #[derive(Clone, Debug)]
 pub struct MemberView {
     /// The id of the member that has answered.
@@ -27,13 +27,13 @@ pub struct ClusterMember {
     pub name: String,
     pub peer_url: String,
     pub is_learner: bool,
-    /// Whether the etcd member has ever run. If so, it must not start again without its data.
+    /// Whether the etcd member has ever run. If so, Raft forbids starting it again with an empty data folder.
     pub has_started: bool,
 }
 
 #[derive(Clone, Debug)]
 pub enum MemberChange {
-    /// Adds a member with this peer URL that receives the log and does not count for the quorum.
+    /// Adds an etcd learner with this peer URL: a member that receives the Raft log but does not count for the quorum.
     AddLearner(String),
     Promote(u64),
     Remove(u64),
@@ -48,8 +48,8 @@ impl EtcdKv {
         self.core.members().iter().map(|member| member.name.clone()).collect()
     }
 
-    /// Replaces the endpoints of this client and its clones. That cannot redirect a write, because each write names
-    /// its cluster id, and a member must report that id before it gets one.
+    /// Replaces the endpoints of this client and its clones. A write cannot reach another etcd cluster this way,
+    /// because it names a cluster id and is sent only to members that have reported that id.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), OpenError> {
         let (core, addresses) = (self.core.clone(), Address::parse_all(endpoints)?);
         if let Some(address) = addresses.iter().find(|address| address.https && core.tls.is_none()) {
@@ -109,5 +109,5 @@ impl EtcdKv {
     }
 }
 
-/// The time limit of a membership request to etcd, which leaves time for a login over ssh.
+/// The time limit of a request to list or change etcd's members. It is long enough to open an ssh tunnel first.
 const DEADLINE: Duration = Duration::from_secs(6);

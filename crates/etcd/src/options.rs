@@ -17,11 +17,11 @@ pub struct EtcdOptions {
     pub domain_name: Option<String>,
     /// The time limit for the TCP and TLS handshakes with one endpoint together.
     pub connect_timeout: Duration,
-    /// The shortest time that a read waits for one endpoint before it asks the next too. A distant store gets longer.
+    /// How long a read waits for one etcd member before it also asks the next. A high measured latency extends this.
     pub hedge_after: Duration,
     /// The time for which a key written by `PutLeased` lives without renewal.
     pub lease_ttl: Duration,
-    /// Whether this machine may make its local etcd member, the first endpoint, the leader while it owns the identity.
+    /// Whether this machine, while it is the voting one, makes its local etcd member (the first endpoint) the leader.
     pub leader_follows_owner: bool,
 }
 

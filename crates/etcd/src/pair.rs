@@ -1,5 +1,5 @@
-//! Configures mutual TLS between the machines of a pair, with their etcd certificates. Each accepts only a client
-//! certificate of the same authority. Names are not checked, because a client certificate need not have an address.
+//! Configures mutual TLS between the two machines of a failover pair, with their etcd client certificates. Each accepts
+//! any client certificate from their CA. Host names are not checked, because such a certificate may list none.
 
 use {
     crate::{
@@ -82,7 +82,7 @@ impl PairTls {
     }
 }
 
-/// A verifier that checks the server's certificate as a client certificate, because the peer is an etcd client too.
+/// Verifies the failover peer's certificate as a client certificate, because it serves TLS with its etcd client one.
 #[derive(Debug)]
 struct PeerVerifier(Arc<dyn ClientCertVerifier>);
 

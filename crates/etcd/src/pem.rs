@@ -29,7 +29,7 @@ pub(crate) fn read_one(path: &Path, flag: &str) -> Result<Vec<u8>, FileError> {
     Ok(content.strip_prefix(b"\xef\xbb\xbf").map(<[u8]>::to_vec).unwrap_or(content))
 }
 
-/// Parses the trusted authorities. Unusable certificates are skipped, unless no other is left.
+/// Parses the trusted CA certificates of a PEM file. It skips unusable ones, and fails only if none is usable.
 pub(crate) fn authorities(path: &Path, pem: &[u8]) -> Result<RootCertStore, FileError> {
     let mut roots = RootCertStore::empty();
     let mut refused = None;
@@ -143,7 +143,7 @@ fn private_key((path, pem): Content<'_>) -> Result<PrivateKeyDer<'static>, FileE
     Err(FileError { path: path.to_owned(), reason, remedy })
 }
 
-/// Returns whether the content starts like a DER sequence of more than 127 bytes.
+/// Returns whether a file looks like a binary DER certificate or key: it starts with a sequence of over 127 bytes.
 fn is_der(content: &[u8]) -> bool {
     matches!(content, [0x30, 0x81..=0x84, ..])
 }

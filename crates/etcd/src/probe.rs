@@ -1,4 +1,4 @@
-//! Asks etcd's members about their state. A probe only reads, and its caller chooses the connection.
+//! Probes etcd members with read-only requests, to learn whether they work and what status they report.
 
 use {
     crate::{
@@ -21,7 +21,7 @@ pub(crate) struct Probe {
     pub request_timeout: Option<Duration>,
 }
 
-/// The answers of a member that has served the probe's read.
+/// The results of probing one etcd member that answered: its response header, its status and its member list.
 pub(crate) struct Report {
     pub header: Result<ResponseHeader, MemberFailure>,
     /// The member's status, or `None` if etcd shows it only to root.
@@ -81,7 +81,7 @@ pub(crate) async fn within<T>(limit: Duration, answer: impl Future<Output = T>) 
     time::timeout(limit, answer).await.map_err(|_elapsed| MemberFailure::new(reason(), true))
 }
 
-/// Turns the refusal of a request that needs root into `None`.
+/// Turns etcd's "access denied" error, for a request that only its root user may make, into `Ok(None)`.
 pub(crate) fn unless_refused<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
     answer.map(Some).or_else(|error| if is_access_denied(&error) { Ok(None) } else { Err(error) })
 }

@@ -1,7 +1,7 @@
-//! Sends copies of a transaction while its answer is overdue.
+//! Resends an etcd transaction while its answer is overdue.
 //!
-//! A member forwards each request to etcd's leader, and never sends it again if that leader has died. Without copies,
-//! a call would wait for its deadline although a new leader was elected long before.
+//! An etcd member forwards each request to etcd's leader once, so the request is lost if that leader has died. Without
+//! resending, the call would wait until its deadline, even though a new leader was elected long before.
 
 use {
     crate::{
@@ -24,15 +24,16 @@ use {
 };
 
 impl EtcdKv {
-    /// Returns a handle that sends copies of an overdue transaction to all members. It suits only transactions that may
-    /// be applied twice, or whose compares let one copy succeed and whose caller recognizes the refusal of the others.
+    /// Returns a client that resends an overdue transaction to all etcd members, so it may arrive several times. Use it
+    /// only if applying the transaction twice is harmless, or if its conditions let just one copy succeed and the
+    /// caller can tell that a failed condition was caused by its own earlier copy.
     pub fn repeating(&self) -> Self {
         Self { repeats: true, ..self.clone() }
     }
 }
 
 impl Core {
-    /// Returns the first answer to the transaction or to one of its copies.
+    /// Performs an etcd transaction, resends it while its answer is overdue, and returns the first answer.
     pub(crate) async fn repeated_txn(
         self: Arc<Self>,
         store: Option<u64>,
@@ -99,8 +100,8 @@ impl Core {
     }
 }
 
-/// Makes a read go through the Raft log, by adding a deletion to the branch that is never taken. After an election,
-/// etcd holds plain reads back for up to a second.
+/// Makes etcd treat a read as a write, by adding a deletion to the branch that is never taken. That gets a faster
+/// answer after a leader election, when etcd delays plain reads for up to a second.
 fn through_log(txn: &Txn) -> Txn {
     let mut logged = txn.clone();
     if let (true, Some(Op::Get { key })) = (txn.compares.is_empty() && only_reads(txn), txn.then.first()) {

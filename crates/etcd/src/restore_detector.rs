@@ -1,8 +1,8 @@
-//! Detects that etcd was restored from a backup.
+//! Detects that etcd was restored from a backup, and may therefore have lost recorded votes.
 //!
-//! A restored cluster gets a new id only if the operator gives it a new token. But etcd counts all entries of its Raft
-//! log, and counts those that change keys as revisions. So the log index's lead over the revision never shrinks, except
-//! in a restore, which keeps the revision and starts a new log.
+//! A restore can keep etcd's cluster id, so this module tracks the Raft log index minus the revision. Every log entry
+//! raises the index, but only those that change keys raise the revision, so the difference normally never shrinks. A
+//! restore shrinks it, because it keeps the revision and starts a new log.
 
 use {
     crate::classify::{Failure, classify},
@@ -14,14 +14,14 @@ use {
     tonic::Code,
 };
 
-/// The Raft log positions seen of each etcd cluster since an operator last accepted the store's data.
+/// A detector of etcd restores, which compares each etcd cluster's Raft log position with those seen before.
 #[derive(Default)]
 pub(crate) struct RestoreDetector(Mutex<LogPositions>);
 
 #[derive(Default)]
 struct LogPositions {
     round: u32,
-    /// A lower bound of the Raft index minus the revision, by cluster id.
+    /// For each etcd cluster id, the highest known Raft index minus revision. A later, lower value reveals a restore.
     leads: BTreeMap<u64, i128>,
 }
 
@@ -30,7 +30,7 @@ struct LogPositions {
 pub(crate) struct Origin {
     /// etcd's cluster id.
     pub store_id: u64,
-    /// If the etcd cluster was found restored from a backup, the number of `RestoreDetector::reset` calls before that.
+    /// Set if etcd was restored from a backup. It counts the detector's resets so far, so a later reset cancels it.
     restored: Option<u32>,
 }
 
@@ -72,7 +72,7 @@ impl RestoreDetector {
         origin.restored == Some(self.seen().round)
     }
 
-    /// Forgets the known log positions, so that the cluster's current data is accepted.
+    /// Forgets all Raft log positions seen so far, so that an etcd that was restored from a backup is accepted again.
     pub(crate) fn reset(&self) {
         let mut seen = self.seen();
         *seen = LogPositions { round: seen.round.wrapping_add(1), leads: BTreeMap::new() };
@@ -83,8 +83,8 @@ impl RestoreDetector {
     }
 }
 
-/// Returns true if a request about the cluster itself was refused by a proxy or by etcd's authentication. Keys can be
-/// written there all the same.
+/// Returns whether a proxy or etcd's authentication refused an administrative request, such as one for the status. Such
+/// an endpoint may still allow reading and writing keys.
 pub(crate) fn is_access_denied(error: &Error) -> bool {
     let Error::GRpcStatus(status) = error else { return false };
     matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated)

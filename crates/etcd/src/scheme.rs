@@ -12,14 +12,14 @@ use {
     tokio_rustls::TlsConnector,
 };
 
-/// Returns the cause of a failure if `endpoint` is an http:// address of a TLS port.
+/// Returns advice to use https:// if the etcd `endpoint` is given as http:// although its port expects TLS.
 pub(crate) async fn find_mistake(endpoint: &str) -> Option<&'static str> {
     let address = Address::parse(endpoint).ok().filter(|address| !address.https)?;
     let is_tls = timeout(HANDSHAKE_TIME_MAX, speaks_tls(&address)).await.ok()??;
     is_tls.then_some("it speaks TLS: write https:// instead of http://")
 }
 
-/// Returns whether `address` speaks TLS: it answers a handshake that trusts no CA with a certificate or an alert.
+/// Returns whether `address` speaks TLS, that is, whether it answers a TLS handshake with a certificate or an alert.
 async fn speaks_tls(address: &Address) -> Option<bool> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().ok()?;

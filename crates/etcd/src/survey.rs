@@ -1,7 +1,7 @@
-//! Asks each etcd member whether it works, for the health verdict of a running node.
+//! Asks each etcd member whether it works, for the health check of a running node.
 //!
-//! The survey has its own connections and renews them. An old connection outlives an expired certificate, and would
-//! hide that no new one can be made.
+//! The check uses its own connections and reopens them regularly. An open connection keeps working after its
+//! certificate has expired, so it would hide that new connections fail.
 
 use {
     crate::{
@@ -35,7 +35,7 @@ impl Surveyor {
         Self { kv: kv.clone(), connections: Vec::new() }
     }
 
-    /// Asks all etcd members for their health, within three seconds. Returns `None` if this machine is too busy.
+    /// Asks all etcd members for their health. Returns `None` if local overload keeps that from finishing in 3 seconds.
     pub fn survey(&mut self) -> Option<Vec<MemberAnswer>> {
         let mut connections = std::mem::take(&mut self.connections).into_iter();
         let asked = ask_all(self.kv.core.clone(), move |core, member| {
@@ -47,7 +47,7 @@ impl Surveyor {
         Some(answers)
     }
 
-    /// Returns, for the CA file and the client's file, the certificate that decides its expiry, or the read error.
+    /// Returns the paths of the CA and client certificate files, each with the result of [`Certificate::decisive`].
     pub fn certificate_files(&self) -> Vec<(PathBuf, Result<Certificate, String>)> {
         let Some(tls) = &self.kv.core.tls else { return Vec::new() };
         let files = [(Some(tls.authority()), true), (tls.certificate(), false)];

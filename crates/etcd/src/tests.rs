@@ -1,3 +1,3 @@
-//! Tests of the etcd client against a model of a cluster.
+//! Tests of the etcd client against a simulated etcd cluster.
 
 mod model;

@@ -149,7 +149,7 @@ fn build(
     Ok(Arc::new(config))
 }
 
-/// The certificates of a file that must be valid: all of a chain, but only one authority, as another may be retiring.
+/// The rule for which certificates in a file must be unexpired: all in a chain, but only one in a CA file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ValidityRule {
     All,

@@ -1,4 +1,4 @@
-//! Reaches a member through a program such as ssh, for a workstation that etcd's firewall does not admit.
+//! Connects to an etcd member through a program such as ssh, for a workstation that a firewall keeps away from etcd.
 
 use {
     crate::{
@@ -13,8 +13,8 @@ use {
 struct Tunnel(Box<dyn Fn() -> process::Command + Send + Sync>);
 
 impl EtcdKv {
-    /// Opens a client whose connections each run `command`. That program writes a zero byte once it has connected,
-    /// because a login may print text first. Then it copies bytes both ways until its input ends.
+    /// Opens an etcd client that tunnels each connection through the standard input and output of `command`. Once
+    /// connected, that program must print a zero byte, so that the client can skip any login banner before it.
     pub fn open_through(
         options: EtcdOptions,
         command: impl Fn() -> process::Command + Send + Sync + 'static,

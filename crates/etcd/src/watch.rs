@@ -1,5 +1,6 @@
-//! Delivers changes of keys on a channel. Watches only speed things up, and safety never depends on them. After an
-//! interruption a `Gap` is sent once the new watch is in place, so a reader that then reads again misses nothing.
+//! Watches etcd keys and delivers their changes on a channel. After an interruption, a `Gap` event tells the receiver
+//! to read the keys again. It is sent once the new watch is active, so that no change after that read is missed.
+//! Watches only speed up failover. Double-vote protection never depends on them.
 
 use {
     crate::kv::{Core, EtcdKv, key_value},
@@ -130,7 +131,7 @@ impl EventSender {
         }
     }
 
-    /// Sends the pending `Gap`, if the channel has room for it.
+    /// Sends a `Gap` event to tell the receiver that key changes were missed, if any were and the channel has room.
     fn settle(&mut self) -> Result<(), ReceiverGone> {
         if self.missed {
             match self.events.try_send(WatchEvent::Gap) {
@@ -147,7 +148,7 @@ const EVENTS_MAX: usize = 1024;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 const PROBE_EVERY: Duration = Duration::from_millis(500);
-/// The number of unanswered probes after which the watch is reopened, which takes two seconds.
+/// An etcd watch is reopened after this many unanswered progress requests in a row, which is two seconds of silence.
 const SILENT_MAX: u32 = 3;
 
 #[cfg(test)]

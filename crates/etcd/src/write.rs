@@ -1,5 +1,5 @@
-//! Sends a write to one member at a time. A write meant for a certain store only uses a connection on which that store
-//! has answered and was not found restored (`restore_detector.rs`).
+//! Sends a write to one etcd member at a time. If the write names an etcd cluster id, it is sent only on a connection
+//! on which etcd has reported that id and shown no sign of a restore from a backup (`restore_detector.rs`).
 
 use {
     crate::{

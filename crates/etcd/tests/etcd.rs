@@ -17,7 +17,7 @@ use {
 };
 
 const DEADLINE: Duration = Duration::from_secs(3);
-/// The time in which a call must fail: below etcd's own timeout, but enough for a busy machine. `model.rs` is exact.
+/// The time within which a call to an unusable etcd must fail. It is below etcd's own timeout, with slack for load.
 const GIVES_UP_WITHIN: Duration = Duration::from_secs(3);
 
 /// Restarts the cluster's only member, which keeps its data.
@@ -242,7 +242,7 @@ fn new_certificate_files_are_used_without_a_restart() {
     assert!(error.contains("mine/validator.pem"), "{error}");
 }
 
-/// A node that renewed its certificate in time can reconnect after the expiry. One that did not reports the cause.
+/// After a client certificate expires, a client that renewed it reconnects to etcd, and any other reports the expiry.
 #[test]
 fn an_expired_certificate_matters_only_to_who_did_not_renew_it() {
     let mut cluster = Etcd::alone(1).unwrap();

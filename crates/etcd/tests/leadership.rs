@@ -1,4 +1,4 @@
-//! Moves the leadership of a real etcd.
+//! Tests that the client can make its local member the leader of a real etcd cluster.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -14,7 +14,7 @@ fn client_beside(cluster: &Etcd, member: usize) -> EtcdKv {
     EtcdKv::open(options).unwrap()
 }
 
-/// Tries to move etcd's leadership until the outcome is `wanted`, as a busy machine can cause elections any time.
+/// Retries moving etcd's leadership until the outcome is `wanted`, because load can cause an election in between.
 fn until(kv: &EtcdKv, is_good_moment: bool, wanted: LeadershipMove) {
     let end = Instant::now() + Duration::from_secs(20);
     loop {

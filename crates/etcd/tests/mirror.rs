@@ -1,5 +1,5 @@
-//! Tests a pair of Tandem and agave 2.3 over a real etcd. The agave side follows `EtcdTowerStorage` in solana-core 2.3:
-//! it takes the instance key unconditionally, and compares that key's value in all other transactions.
+//! Tests that Tandem and agave 2.3 can share a tower in a real etcd. A stand-in imitates agave's `EtcdTowerStorage`: it
+//! takes the lock by writing its instance id to a key, and makes all other transactions conditional on that key.
 #![allow(clippy::unwrap_used)]
 
 use {

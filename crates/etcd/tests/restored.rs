@@ -18,21 +18,21 @@ fn put(value: &str) -> Op {
     Op::Put { key: KEY.into(), value: value.into() }
 }
 
-/// The identity's owner is paused while its store is replaced by a backup that still names it as the owner.
+/// After etcd is restored from a backup with a new cluster id, a write that names the old id is not applied.
 #[test]
 fn a_write_for_the_store_of_before_does_not_happen_in_the_restored_one() {
     let (before, reply) = restored_with("another");
     assert!(reply.store_id != before.store_id, "{reply:?}");
 }
 
-/// A write meant for the old etcd must also fail if the restore keeps the cluster's token, and therefore its id.
+/// A write meant for etcd as it was before a restore is not applied, even if the restore kept etcd's cluster id.
 #[test]
 fn nor_does_it_when_the_restored_one_has_the_id_of_before() {
     let (before, reply) = restored_with("tandem-dev");
     assert!(reply.store_id == before.store_id && reply.revision < before.revision, "{reply:?}");
 }
 
-/// Restores etcd with `token`. Returns the last reply before that, and the reply to the first write after it.
+/// Restores etcd with `token` as `--initial-cluster-token`. Returns the replies to a write before and one after that.
 fn restored_with(token: &str) -> (TxnReply, TxnReply) {
     let mut cluster = Etcd::alone(1).unwrap();
     let mut kv = EtcdKv::open(cluster.options()).unwrap();

@@ -1,4 +1,4 @@
-//! Tests an etcd with authentication. `ci/test etcd` also runs it with a release that shows its status only to root.
+//! Tests the client with etcd's authentication on. `ci/test etcd` adds an etcd version whose status only root may read.
 #![allow(clippy::unwrap_used)]
 
 use {
@@ -10,7 +10,7 @@ use {
 
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// The etcd user is the common name of our certificate, `validator`.
+/// If etcd denies a write under `/tandem/`, the error names the etcd user and the command that grants the permission.
 #[test]
 fn who_may_not_write_under_our_prefix_is_told_who_he_is_and_what_he_lacks() {
     let cluster = Etcd::alone(1).unwrap();

@@ -1,5 +1,5 @@
-//! Defines the background store calls that inform automatic failover and never decide who may sign. They bypass the
-//! vote store's queue, so that no vote waits for them.
+//! Defines the vote store calls by which machines monitor each other for automatic failover, such as heartbeats. They
+//! never grant the right to sign, and run separately from vote writes, so that no vote waits for them.
 
 use {
     crate::inputs::FailoverInput,
@@ -26,7 +26,7 @@ pub enum BackgroundRequest {
     Probe { asked: MonoTime, deadline: Duration, presence: Box<PresenceRecord>, term: Term },
 }
 
-/// The time limit of calls on presence records. It is long, so that even a suddenly grown latency is measured.
+/// The time limit for writing or reading the machines' status. It is long, so a slow vote store can still be timed.
 const PRESENCE_DEADLINE: Duration = Duration::from_secs(2);
 
 impl BackgroundRequest {

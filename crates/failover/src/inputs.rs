@@ -1,4 +1,4 @@
-//! Defines the drivers' inputs, which are the same in a running node and in the simulator.
+//! Defines the messages to the code that records votes and switches roles. The node and the simulator both use them.
 
 use {
     crate::{
@@ -19,34 +19,34 @@ use {
     tandem_vote::Decision,
 };
 
-/// An input for the voting driver.
+/// A message to the voting driver, which records votes and leader slots in the vote store before they are signed.
 pub enum VotingInput {
     /// Asks to record and send a Tower vote. `frozen_at` is when its bank was frozen, and `None` for a refreshed vote.
     TowerVote { decision: Box<Decision>, frozen_at: Option<MonoTime> },
     /// Asks to record and send Alpenglow votes.
     Votes(VoteRequest),
-    /// Asks for the vote history after claiming the identity. If none exists, no slot up to `floor` is ever voted in.
+    /// Loads the Alpenglow vote history after a takeover. If none exists, votes in slots up to `floor` are forbidden.
     OpenHistory { term: Term, floor: Slot },
     /// The identity's next leader slots, to be claimed in the vote store in advance.
     UpcomingSlots(UpcomingSlots),
-    /// Asks to claim a leader slot that is about to begin. One that was claimed in advance is answered at once.
+    /// Asks to reserve a leader slot that is about to begin in the vote store, unless it is reserved already.
     ClaimSlot(Slot),
-    /// Gives these unused leader slot claims back to the vote store, with all that were made in advance.
+    /// Releases these unused leader slots in the vote store, and also all slots that were reserved in advance.
     ReturnClaims(Vec<LeaderSlotClaim>),
     Store(StoreCommand),
     /// The result of the vote store request that was in flight.
     Completed(Box<StoreResult>),
 }
 
-/// The Alpenglow votes of one decision. They are recorded together, then signed and sent.
+/// The Alpenglow votes that Votor decided in one step. They are recorded together, then signed and sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoteRequest {
-    /// The id for the answer. It is `None` for recorded votes that are only sent again, as nobody waits for those.
+    /// The id that the reply to Votor carries. It is `None` when recorded votes are only resent, which needs no reply.
     pub id: Option<VoteRequestId>,
     pub votes: Vec<ProposedVote>,
     /// The voter's root. It will decide no new vote up to this slot.
     pub root: Slot,
-    /// The time at which the voted block was frozen, for a Notarize vote that has waited for nothing else.
+    /// The time at which the voted block was frozen. It is set only for a Notarize vote that the freeze triggered.
     pub frozen_at: Option<MonoTime>,
 }
 
@@ -96,15 +96,15 @@ pub enum StoreCommand {
     },
 }
 
-/// An operator's statement about a quarantined or lost vote store, given with `failover recover`.
+/// An operator's assertion, made with `failover recover`, about a vote store that may have lost votes.
 pub enum RecoveryOverride {
-    /// The vote store is the identity's own and has lost nothing.
+    /// The operator asserts that this is the right vote store for the identity, and that it has lost no vote.
     Store,
-    /// The vote store may have lost votes up to `slot`. Their Tower lockouts have expired by then, and no Alpenglow
-    /// vote is ever cast in those slots again.
+    /// The vote store may have lost votes, so its tower is discarded. The Tower lockouts of lost votes have expired by
+    /// `slot`, and under Alpenglow the node never votes in a slot up to `slot`.
     NoTower {
         slot: Slot,
-        /// The slot of a vote newer than any lost one. If the vote store has recorded it, its records are kept.
+        /// The slot of a vote newer than any lost one. If the vote store has that vote, its tower is not discarded.
         voted_since: Option<Slot>,
     },
     /// The vote store has lost the vote history, and the last vote was for this slot.
@@ -119,7 +119,7 @@ pub enum RecoveryRefusal {
     Tower(RecoverError),
 }
 
-/// A callback that answers a requester, who may have left. Dropping it signals that no answer will come.
+/// A callback that sends the reply to a request. Dropping it tells the requester that no reply will come.
 pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
 
 /// An observation about the identity's owner or the other machines, for automatic failover.
@@ -138,12 +138,12 @@ pub enum FailoverInput {
         peer: InstanceId,
         is_up: bool,
     },
-    /// The owner of `term` has released the identity, for the `cause` that the audit log gives.
+    /// The machine that owned the identity in `term` has released it. `cause` comes from the vote store's audit log.
     Released {
         term: Term,
         cause: ReleaseCause,
     },
-    /// The vote store has committed a heartbeat or presence record that was asked for at this time.
+    /// The vote store has committed a heartbeat or status write. `asked` is when it was requested, to measure latency.
     Written {
         asked: MonoTime,
     },
@@ -157,7 +157,7 @@ pub enum FailoverInput {
         asked: MonoTime,
         pulse: Option<Box<PairActivity>>,
     },
-    /// The vote store refused our heartbeat after a takeover. `successor` is the new owner if that was planned.
+    /// Our heartbeat was refused because another machine owns the identity. `successor` is set for a planned handover.
     HeartbeatFenced {
         term: Term,
         by: String,
@@ -165,10 +165,10 @@ pub enum FailoverInput {
     },
 }
 
-/// The voter's summary of the tower or vote history that a new owner is about to adopt.
+/// A summary of the tower or vote history that this node is about to continue after taking over the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PreparedHistory {
-    /// The term in which the identity was claimed, so that a late summary is not used for a later claim.
+    /// The number of the takeover that this summary is for, so that it is ignored if it arrives during a later one.
     pub term: Term,
     pub last_vote: Option<Slot>,
     /// The block of the last Tower vote, which must be replayed before voting starts.

@@ -1,5 +1,5 @@
-//! The leader driver runs block production. It reports the identity's upcoming leader slots so that they are claimed
-//! ahead, lets a block begin only with the signer that its slot's claim yields, and gives unused claims back.
+//! The leader driver runs block production. A block may be signed only after its slot is claimed (reserved for this
+//! machine) in the vote store, so the driver requests claims for upcoming leader slots and releases unused ones.
 
 use {
     crate::{
@@ -42,10 +42,10 @@ pub trait LeaderIo {
     fn allows_update_parent(&self, parent: Block, slot: Slot) -> bool;
     /// Begins an Alpenglow block on a parent that `ParentReady` has not named yet.
     fn begin_early(&mut self, now: MonoTime, parent: Block, signer: BlockSigner) -> Result<(), Failure>;
-    /// Confirms the parent of the Alpenglow block that was begun early.
+    /// Reports that `ParentReady` has named the parent on which the current Alpenglow block was optimistically begun.
     fn confirm_parent(&mut self) -> Result<(), Failure>;
-    /// Sends the UpdateParent marker and restarts the early Alpenglow block on `parent`. The block keeps its signer,
-    /// because the slot's claim is used up.
+    /// Sends the UpdateParent marker and restarts the current Alpenglow block on `parent`. The block keeps its
+    /// `BlockSigner`, because only one is ever issued for a leader slot.
     fn update_parent(&mut self, now: MonoTime, parent: Block) -> Result<(), Failure>;
     /// Completes the Alpenglow block and sends its last shreds.
     fn end(&mut self, now: MonoTime, slot: Slot) -> Result<(), Failure>;
@@ -62,11 +62,11 @@ pub trait LeaderIo {
 pub struct LeaderDriver {
     authority: LeaderAuthority,
     leader: Leader,
-    /// The ready parents of the newest leader window, kept in case this node takes over during that window.
+    /// The `ParentReady` events of the newest leader window, kept in case this node takes over the identity during it.
     parents: Vec<(Slot, Block)>,
     /// Whether block production is stopping, so that no more leader slots are claimed in advance.
     is_halting: bool,
-    /// The last slot that the identity's previous owner leads. Slots up to it do not count as missed here.
+    /// The last slot that the identity's previous owner leads. This node counts only later leader slots as missed.
     leads_after: Option<Slot>,
     effects: Vec<Effect>,
 }
@@ -138,7 +138,7 @@ impl LeaderDriver {
         self.event(now, Event::Reset(reset), io)
     }
 
-    /// Accepts the claim of a leader slot from the voting driver, or gives it back if this node no longer leads.
+    /// Accepts a leader slot that was reserved in the vote store, or releases it if this node may no longer lead.
     pub fn claimed(&mut self, now: MonoTime, claim: LeaderSlotClaim, io: &mut impl LeaderIo) -> Result<(), Failure> {
         if self.authority.identity().is_none() {
             return io.send_to_voting(VotingInput::ReturnClaims(vec![claim]));
@@ -147,7 +147,7 @@ impl LeaderDriver {
         self.event(now, Event::SlotClaimed { slot }, io)
     }
 
-    /// Starts leading for `identity`, also in the middle of a window. The previous owner leads up to the slot `after`.
+    /// Starts producing blocks for `identity`, even mid-window. Slots up to `after` are left to the previous machine.
     pub fn allow(
         &mut self,
         now: MonoTime,
@@ -174,14 +174,14 @@ impl LeaderDriver {
         self.event(now, Event::Halt(if abandon { Halt::Now } else { Halt::AfterSlot }), io)
     }
 
-    /// Gives all slot claims back after this process was paused. Call it before anything is signed, because the role
-    /// state machine may learn only later that another machine has taken over.
+    /// Releases all leader slots reserved in the vote store after this process was paused. Call it before signing
+    /// anything, because another machine may have taken over the identity without this node knowing yet.
     pub fn slept(&mut self, now: MonoTime, io: &mut impl LeaderIo) -> Result<(), Failure> {
         self.return_claims(io)?;
         self.event(now, Event::Slept, io)
     }
 
-    /// Sends the voting driver our leader slots from the leader window at `first` on, to be claimed in advance.
+    /// Asks the voting driver to reserve our leader slots from slot `first` on in the vote store, ahead of time.
     fn report_windows(&self, first: Slot, parent: Block, io: &mut impl LeaderIo) -> Result<(), Failure> {
         let step = NUM_CONSECUTIVE_LEADER_SLOTS;
         let ready = |slot| io.ready(self.authority.identity(), slot, parent);
@@ -220,7 +220,7 @@ impl LeaderDriver {
         io.allows_update_parent(block, first).then(|| io.ready(Some(identity), first, block))
     }
 
-    /// Exchanges the leader slot's claim for its only block signer. If that fails, the slot is missed.
+    /// Returns the one-time signer for the block of `slot`, using up the slot's claim. On failure the slot is missed.
     fn take_signer(&mut self, now: MonoTime, slot: Slot, io: &mut impl LeaderIo) -> Option<BlockSigner> {
         let signer = self.authority.signer(slot, io.is_free(slot));
         if let Err(why) = signer {

@@ -1,4 +1,4 @@
-//! Holds what this node needs to sign a block: the identity's permit from the role state machine, and the slot's claim.
+//! Holds the two permissions needed to sign a block: to act as the identity, and the vote store's claim of the slot.
 
 use {
     std::collections::BTreeMap,
@@ -14,7 +14,7 @@ pub struct LeaderAuthority {
     claims: BTreeMap<Slot, LeaderSlotClaim>,
 }
 
-/// The age in slots at which a leader slot claim is dropped as unused, since claims are for upcoming slots.
+/// The age in slots at which an unused reservation (claim) of a leader slot is dropped, because its slot has passed.
 const CLAIMS_KEPT_SLOTS: u64 = 64;
 
 impl LeaderAuthority {
@@ -51,8 +51,8 @@ impl LeaderAuthority {
         self.identity = None;
     }
 
-    /// Exchanges the slot's claim for its only signer. `is_free` is whether the blockstore has nothing of the slot. The
-    /// claim is consumed even on failure, so the slot never gets a second block.
+    /// Returns the signer for the block of `slot`. `is_free` is whether the blockstore has no shred of that slot. The
+    /// slot's claim from the vote store is used up even on failure, so two blocks are never signed for one slot.
     pub fn signer(&mut self, slot: Slot, is_free: bool) -> Result<BlockSigner, AbandonReason> {
         let claim = self.claims.remove(&slot).ok_or(AbandonReason::Unclaimed)?;
         let (_, permit) = self.identity.as_ref().ok_or(AbandonReason::Halted)?;

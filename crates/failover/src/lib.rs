@@ -1,6 +1,6 @@
-//! The drivers in this crate perform the decisions of the role machine, the voter and the producer in a safe order:
-//! record, sign, send. A vote is signed only after the store has recorded it, under the current term's permit. Each
-//! driver does its I/O through a trait that the node and the simulator implement.
+//! Connects the state machines for failover, voting and block production to the vote store, through one driver each. A
+//! vote is signed and sent only after the vote store has recorded it, and only while this machine owns the validator
+//! identity. Each driver does its I/O through a trait that the node and the simulator implement.
 //!
 //! Read `voting.rs` first, then `store_worker.rs` and `role.rs`. The rules are in docs/failover.md.
 

@@ -1,5 +1,5 @@
-//! The role driver feeds events to the role state machine and performs its effects in order. It holds the identity's
-//! key during a takeover, and the claim while this node is the owner.
+//! The role driver runs the state machine that decides whether this node votes or is a standby, and performs its
+//! effects in order. It holds the keypair during a takeover, and afterwards the proof of owning the identity.
 
 mod auto;
 mod io;
@@ -58,16 +58,16 @@ pub struct RoleDriver {
     adopted_vote: Option<BlockKey>,
     last_vote: Option<Slot>,
     chain: ChainStatus,
-    /// The last logged reason for distrusting the vote store, with its numbers removed.
+    /// The last logged reason for distrusting the vote store, without digits, so a mere change of slot is not logged.
     quarantine_cause: Option<String>,
-    /// The reason why this node cannot vote for its vote account, and the identity that the account named then.
+    /// The reason why this node cannot vote for its vote account, and that account's `node_pubkey` when last checked.
     objection: Option<(String, Option<Pubkey>)>,
     auto: AutoFailover,
     votes: VoteLog,
 }
 
 impl RoleDriver {
-    /// Creates the driver. `auto` is set only for a vote store that several machines share.
+    /// Creates the role driver. `auto` configures automatic failover, and is `None` unless the vote store is shared.
     pub fn new(keyring: Arc<Keyring>, machine: Machine, consensus: Consensus, auto: Option<AutoSetup>) -> Self {
         Self {
             keyring,
@@ -94,7 +94,7 @@ impl RoleDriver {
         &self.machine
     }
 
-    /// Returns the most recently reported status of the chain.
+    /// Returns the `ChainStatus`, such as the tip slot and how far replay is behind, that `poll` was last given.
     pub fn chain_status(&self) -> ChainStatus {
         self.chain
     }
@@ -109,12 +109,12 @@ impl RoleDriver {
         self.last_vote
     }
 
-    /// Returns why the vote account's rooted state forbids this node to claim the identity.
+    /// Returns why this node may not take over the identity, if the vote account in the root bank forbids that.
     pub fn objection(&self) -> Option<&str> {
         self.objection.as_ref().map(|(reason, _)| reason.as_str())
     }
 
-    /// Returns this process's latest claim of the identity.
+    /// Returns the vote store's answer from the last time that this process became the identity's owner.
     pub fn claim(&self) -> Option<&Claim> {
         self.claim.as_ref()
     }
@@ -140,12 +140,12 @@ impl RoleDriver {
         self.event(now, Event::Chain(status), io)
     }
 
-    /// Notes whether a confirmed block has a vote of the vote account.
+    /// Records whether a confirmed block contains a vote from this validator's vote account.
     pub fn note_block(&mut self, block: BlockSample) {
         self.votes.note(block);
     }
 
-    /// Returns the record of which blocks have a vote of the vote account.
+    /// Returns the record of which confirmed blocks contain a vote from this validator's vote account.
     pub fn votes(&self) -> &VoteLog {
         &self.votes
     }
@@ -158,7 +158,7 @@ impl RoleDriver {
         Ok(())
     }
 
-    /// Handles a successful claim of the identity. Its tower and highest claimed leader slot are taken over next.
+    /// Handles the vote store's confirmation that this machine now owns the identity, and continues the takeover.
     pub fn claimed(&mut self, now: MonoTime, claim: Claim, io: &mut impl RoleIo) -> Result<(), Failure> {
         let facts = claim.facts();
         self.last_vote = facts.last_vote;
@@ -166,7 +166,7 @@ impl RoleDriver {
         self.event(now, Event::ClaimDone(Box::new(facts)), io)
     }
 
-    /// Handles the voter's report on the vote history to adopt. A report for another term is ignored.
+    /// Handles the voter's report that it has loaded the vote history. A report from an earlier takeover is ignored.
     pub fn prepared(&mut self, now: MonoTime, prepared: PreparedHistory, io: &mut impl RoleIo) -> Result<(), Failure> {
         let PreparedHistory { term, last_vote, block, last_vote_replayed, free_from } = prepared;
         if self.machine.term() != Some(term) {
@@ -176,13 +176,13 @@ impl RoleDriver {
         self.event(now, Event::TowerAdopted { last_vote, last_vote_replayed, free_from }, io)
     }
 
-    /// Allocates an id for `set_identity`, so that the caller can register for the answer first.
+    /// Allocates the id of a `set_identity` request, so that the caller can set up its reply before making the call.
     pub fn next_request(&mut self) -> RequestId {
         self.requests += 1;
         RequestId(self.requests)
     }
 
-    /// Handles `set-identity`: takes the staked identity over, or stands by under an unstaked `keypair`.
+    /// Handles `set-identity`. The staked `keypair` starts a takeover, and an unstaked one makes this node a standby.
     pub fn set_identity(
         &mut self,
         now: MonoTime,
@@ -224,7 +224,7 @@ impl RoleDriver {
         Ok(())
     }
 
-    /// Logs changes of the vote store's quarantine, so that a standby that cannot take over does not look ready.
+    /// Logs when this node starts or stops distrusting the vote store, because it cannot vote or take over meanwhile.
     fn report_quarantine(&mut self, io: &mut impl RoleIo) {
         // A reason may name the identity's newest vote, which changes while another client still votes.
         let cause = self.machine.reported_quarantine().map(|reason| reason.replace(|it: char| it.is_ascii_digit(), ""));
@@ -318,7 +318,7 @@ impl RoleDriver {
         Ok(None)
     }
 
-    /// Tells the voter to prepare for a new term, under Tower BFT with the tower that it must continue.
+    /// Tells the voter to prepare to vote after a takeover. Under Tower BFT it passes on the tower to continue from.
     fn adopt(
         &mut self,
         term: Term,

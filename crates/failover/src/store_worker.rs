@@ -23,7 +23,7 @@ use {
 
 pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(VoteStore, Box<dyn LastSeenStorage>), Failure> + Send>;
 
-/// Local storage for the newest vote store state that this machine has seen, so that it survives a restart.
+/// Local storage for the last id, revision and vote seen in the vote store, to detect a rollback after a restart.
 pub trait LastSeenStorage: Send {
     /// Saves `known` as the last-seen state of the vote store, replacing the earlier one.
     fn keep(&mut self, known: &LastSeen, when: Durability) -> Result<(), Failure>;
@@ -67,7 +67,7 @@ impl StoreRequest {
     }
 }
 
-/// Returns the vote's slot, if this kind of vote implies that the voter has replayed that slot's block.
+/// Returns the slot of a Notarize vote, the only kind of vote that implies that the slot's block was replayed.
 fn voted_block(vote: &Vote) -> Option<Slot> {
     if let Vote::Notarize { slot, .. } = vote { Some(*slot) } else { None }
 }
@@ -86,7 +86,7 @@ pub(crate) enum Task {
     Command(StoreCommand),
 }
 
-/// The votes of one decision, and the voter's root at that time.
+/// The Alpenglow votes that Votor decided in one step, and Votor's root slot at that time.
 pub(crate) struct VoteCasts {
     pub casts: Vec<ProposedVote>,
     pub root: Slot,
@@ -105,7 +105,7 @@ pub enum StoreResult {
     Event(RoleEvent),
     /// The result of an operator's command. `answer` replies to the operator, after the role driver has got `event`.
     Answered { event: Option<RoleEvent>, answer: Box<dyn FnOnce() + Send> },
-    /// The vote store has refused a request whose answer nobody waits for.
+    /// The vote store has refused a request that has no reply of its own, so only the error is reported.
     Failed(RecordError),
     Done,
 }
@@ -121,7 +121,7 @@ impl StoreResult {
         }
     }
 
-    /// Returns the term under which the vote store accepted this request's write, or `None` if nothing was written.
+    /// Returns the term (period of owning the identity) in which the vote store accepted this write, if it did.
     pub fn written_term(&self) -> Option<Term> {
         match self {
             Self::Written { batch: Ok(RecordedBatch { claims, votes }), .. } => {
@@ -135,14 +135,14 @@ impl StoreResult {
     }
 }
 
-/// The worker's settings.
+/// The settings of the [`StoreWorker`], which performs the blocking calls to the vote store.
 pub struct StoreSetup {
     /// The keys that sign the tower which is stored with each Tower vote.
     pub keys: VoteKeys,
     pub open: OpenStore,
     pub owner: OwnerInfo,
     pub vote_account: Option<Pubkey>,
-    /// The identity whose vote store is opened at once. Others follow by `StoreCommand::Open`.
+    /// The identity whose vote store is opened at startup. `StoreCommand::Open` can switch to another one later.
     pub identity: Option<Pubkey>,
     pub wall_clock: fn() -> UnixMillis,
 }
@@ -176,7 +176,7 @@ impl StoreWorker {
         Self { files: Some(files), ..self }
     }
 
-    /// Ends the worker. The vote store then has every vote that this process has sent.
+    /// Closes the vote store at exit, after letting [`VoteFiles`] bring agave's tower or vote history file up to date.
     pub fn stop(&mut self) {
         if let (Some(mut open), Some(files)) = (self.open.take(), &mut self.files) {
             files.stopped_voting(&mut open.store);
@@ -240,8 +240,8 @@ impl StoreWorker {
         Ok(())
     }
 
-    /// Saves the vote store's last-seen state. A quarantine, an operator's decision and a new store id are durable
-    /// before they are reported.
+    /// Saves locally what this machine last saw of the vote store, to detect a rollback later. It waits for the disk
+    /// only if the store's id changed, the store became untrusted (quarantined), or an operator accepted it again.
     fn keep(&mut self) -> Result<(), Failure> {
         let Some(OpenedStore { store, last_seen_storage, kept, .. }) = &mut self.open else { return Ok(()) };
         let known = store.known();
@@ -256,8 +256,8 @@ impl StoreWorker {
     }
 }
 
-/// Checks a newly opened vote store against its saved last-seen state, which the caller must have given it.
-/// `seen_before` is whether such a state exists. Returns an error if this node must not start with this store.
+/// Reads the vote store at startup, and fails if it has foreign data and this machine has never used it (`seen_before`
+/// is false). A suspected rollback is only logged. `store` must already have been given the saved [`LastSeen`].
 pub fn check_store_at_start(store: &mut VoteStore, seen_before: bool) -> Result<(), Failure> {
     match store.read() {
         // This machine has never seen the store, and it holds something that this software does not write.
@@ -277,8 +277,8 @@ fn not_open() -> RecordError {
     RecordError::NotOwner { why: "no store is open".to_owned() }
 }
 
-/// Converts a Tower vote into the vote store's type. The voter and the store each check votes and share no type, so
-/// that one mistake cannot pass both checks.
+/// Converts a Tower vote into the vote store's type. The store checks each vote again, and deliberately shares no types
+/// with the voter, so that one bug cannot defeat both checks.
 fn tower_decision(decision: &Decision, identity: Pubkey, vote_account: Pubkey) -> TowerVoteDecision {
     TowerVoteDecision {
         identity,

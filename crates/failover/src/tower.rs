@@ -1,5 +1,5 @@
-//! The Tower driver runs the Tower BFT voter. It feeds blocks and votes to the voter, passes its decisions to the
-//! voting driver, and adopts the claimed tower when this machine takes over.
+//! The Tower driver feeds blocks and votes to the Tower BFT state machine, and passes the votes that it decides on to
+//! be recorded and signed. When this machine takes over the identity, it continues the tower from the vote store.
 
 use {
     crate::{
@@ -22,7 +22,7 @@ pub trait TowerIo {
     fn is_replayed(&self, block: &BlockKey) -> bool;
     /// Reports that a vote of our own vote account was observed in the cluster.
     fn saw_own_vote(&mut self, slot: Slot);
-    /// Asks the voting driver to record a vote. `VoterInput::Answered` follows. A refresh has no `frozen_at`.
+    /// Asks to record and send a vote. `frozen_at` is when its bank was frozen, or `None` for a refreshed vote.
     fn record(&mut self, decision: Decision, frozen_at: Option<MonoTime>) -> Result<(), Failure>;
     fn prepared(&mut self, prepared: PreparedHistory) -> Result<(), Failure>;
     fn send_to_role(&mut self, event: RoleEvent) -> Result<(), Failure>;
@@ -41,7 +41,7 @@ pub trait TowerIo {
 pub struct TowerDriver {
     voter: Voter,
     vote_account: Option<Pubkey>,
-    /// The tower that came with the claim of the identity. The voter continues it from `VoterInput::Activate` on.
+    /// The tower loaded when this node took over the identity. Voting continues from it after `VoterInput::Activate`.
     prepared: Option<AdoptedTower>,
     /// The times at which the newest blocks were frozen, for measuring vote latency.
     frozen_at: BTreeMap<Slot, MonoTime>,
@@ -49,8 +49,9 @@ pub struct TowerDriver {
 }
 
 const FROZEN_SLOTS_KEPT: u64 = 64;
-/// A vote of our account further ahead of the root is ignored (agave: `MAX_VOTE_SLOT_DISTANCE_FROM_ROOT`). No validator
-/// has cast it, and accepting it would make every store look outdated for ever.
+/// The most slots past the root at which an observed vote of our own account is believed (agave's
+/// `MAX_VOTE_SLOT_DISTANCE_FROM_ROOT`). A bogus far-future vote would be newer than every vote in the vote store, so
+/// the store would forever seem to have lost votes.
 const OWN_VOTE_DISTANCE_MAX: u64 = 50_000;
 
 impl TowerDriver {
@@ -111,7 +112,7 @@ impl TowerDriver {
         self.perform(io)
     }
 
-    /// Handles an input of the role driver or the voting driver.
+    /// Handles a command to prepare, start or stop voting, or the result of recording a vote in the vote store.
     pub fn take(&mut self, now: ClockReadings, input: VoterInput, io: &mut impl TowerIo) -> Result<(), Failure> {
         match input {
             VoterInput::Prepare(takeover) => self.prepare(*takeover, io),
@@ -132,7 +133,7 @@ impl TowerDriver {
         }
     }
 
-    /// Examines the tower that came with the claim of the identity, and keeps it until the voter is activated.
+    /// Keeps the tower from a takeover until voting starts, and reports its last vote and when its lockouts end.
     fn prepare(&mut self, takeover: Takeover, io: &mut impl TowerIo) -> Result<(), Failure> {
         let Takeover { term, identity, tower: adopted, .. } = takeover;
         self.voter.set_identity(identity);
@@ -144,7 +145,7 @@ impl TowerDriver {
         io.prepared(PreparedHistory { term, last_vote, block, last_vote_replayed, free_from })
     }
 
-    /// Fires the voter's timer. Returns false if nothing changed, so that another call is useless before a new event.
+    /// Fires the voter's timer. Returns false if that had no effect, so the caller should wait for a new event.
     pub fn timer(&mut self, now: ClockReadings, io: &mut impl TowerIo) -> Result<bool, Failure> {
         let deadline = self.voter.next_deadline();
         self.voter.handle(now, Event::Timer, &mut self.effects);

@@ -1,7 +1,8 @@
-//! Decides how far ahead leader slots are claimed. A claim must be durable before its slot begins. But a crash loses
-//! the slots that are claimed and not begun, so the distance follows the store's latency.
+//! Decides how far ahead leader slots are claimed, that is, reserved for this machine in the vote store. The write must
+//! finish before the slot begins. But if this machine crashes, no other may lead the slots that it has claimed, so it
+//! claims only as far ahead as the store's latency requires.
 //!
-//! A window is always claimed whole. A handover at any moment then leaves each window to exactly one machine.
+//! All slots of a leader window are claimed together, so that a handover never splits a window between two machines.
 
 use {
     std::time::Duration,
@@ -11,24 +12,24 @@ use {
 /// The most slots past the end of the current leader window at which a leader slot is claimed in advance.
 pub(crate) const CLAIM_AHEAD_SLOTS_MAX: u64 = 4 * NUM_CONSECUTIVE_LEADER_SLOTS;
 
-/// The vote store calls to allow for claiming a leader slot: a read and a write ahead of it, and its own write.
+/// How many vote store calls it can take to reserve a leader slot: its own write, after a queued read and write.
 const STORE_CALLS_TO_CLAIM: u32 = 3;
 
-/// The identity's next leader slots, as the producer reports them each time the chain moves on.
+/// The identity's upcoming leader slots, which the block producer reports so that they are reserved in the vote store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UpcomingSlots {
     /// The identity's leader slots from `current` on.
     pub slots: Vec<Slot>,
     /// The slot that begins now.
     pub current: Slot,
-    /// The slots until the producer next reports its leader slots: a leader window, or one slot under Tower BFT.
+    /// The number of slots between two reports of upcoming leader slots: 4 under Alpenglow, and 1 under Tower BFT.
     pub step: u64,
     pub slot_time: Duration,
 }
 
 impl UpcomingSlots {
-    /// Returns the leader slots that must be claimed now, if a vote store call takes up to `latency`. They cover at
-    /// least the leader windows of this `step` and the next, so that a short stall of the store costs no block.
+    /// Returns the leader slots to reserve in the vote store now, if one store call takes up to `latency`. It looks at
+    /// least `step` slots ahead, rounded up to whole leader windows, so that a brief store stall costs no block.
     pub(crate) fn due(&self, latency: Duration) -> Vec<Slot> {
         let step_time = self.slot_time.as_nanos().max(1) * u128::from(self.step);
         let steps = (latency * STORE_CALLS_TO_CLAIM).as_nanos().div_ceil(step_time).max(1);

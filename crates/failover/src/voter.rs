@@ -18,11 +18,11 @@ pub enum Consensus {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VoteRequestId(pub u64);
 
-/// An input for the voter.
+/// A message to the consensus code that decides votes (Votor or Tower BFT), about a takeover or a recorded vote.
 pub enum VoterInput {
     /// This machine has claimed the identity. The voter loads its vote history and answers `RoleDriver::prepared`.
     Prepare(Box<Takeover>),
-    /// The voter may vote from now on, bound by the history that it has loaded.
+    /// The voter may vote from now on, and must not contradict the tower or vote history that it loaded for `Prepare`.
     Activate,
     /// The voter decides nothing more until the next `Activate`.
     StandDown,
@@ -30,7 +30,7 @@ pub enum VoterInput {
     Answered { id: VoteRequestId, recorded: bool },
     /// The vote history that the Alpenglow voter has requested from the vote store.
     HistoryOpened { term: Term, recorded: StoredHistory },
-    /// Our own Alpenglow votes after they were sent. Only then may the consensus pool count them.
+    /// Our own Alpenglow votes, recorded, signed and sent. They may not count towards a certificate any earlier.
     Signed(SignedVotes),
 }
 
@@ -38,7 +38,7 @@ pub enum VoterInput {
 pub struct Takeover {
     pub term: Term,
     pub identity: Pubkey,
-    /// The slot up to which the identity may have voted if the vote store has no history, or `None` if it cannot have.
+    /// The last slot in which the identity may have voted, for use if no history is stored. `None` in a new cluster.
     pub outlives: Option<Slot>,
     /// The tower to continue. It is empty under Alpenglow, where the voter reads the vote history itself.
     pub tower: AdoptedTower,

@@ -1,13 +1,13 @@
-//! The voting driver turns the voter's decisions and the producer's leader slots into store requests, and the results
-//! into signed votes and slot claims. It never waits for the store.
+//! The voting driver records each vote in the vote store before it signs and sends it, and reserves each leader slot
+//! there before its block is produced. It never blocks on the store.
 //!
 //! ```text
 //!   voter, producer, role ──► queue ──► one request at a time ──► StoreWorker (blocks on the store)
 //!   wire ◄── log ◄── sign ◄───────────── result ◄──────────────────┘
 //! ```
 //!
-//! Whatever queues up during one request shares the next transaction. A vote is signed only from the value that the
-//! store returns for a durable write, so no step can be left out.
+//! Votes and slots that arrive during one request are batched into the next. Signing a vote requires a proof that only
+//! a durable write returns, so an unrecorded vote cannot be signed.
 
 mod claims;
 mod io;
@@ -43,7 +43,7 @@ pub struct VotingDriver<P> {
     keys: VoteKeys,
     vote_account: Option<Pubkey>,
     shred_version: u16,
-    /// The permission to sign. It is set while this node may vote and lead, and the vote store has not refused it.
+    /// The permission to sign as the identity. It is `None` on a standby, or once the vote store reports a takeover.
     permit: Option<Permit>,
     queue: Queue,
     /// The one request that the store worker has not answered yet, and when it was submitted.
@@ -62,12 +62,12 @@ enum PendingRequest {
 /// The times from which a vote's latency is measured.
 #[derive(Clone, Copy)]
 struct VoteTiming {
-    /// The time at which the voted block was frozen, if the vote has waited for nothing else.
+    /// The time at which the voted block was frozen, or `None` if something other than that freeze triggered the vote.
     frozen_at: Option<MonoTime>,
     queued_at: MonoTime,
 }
 
-/// The driver's settings.
+/// The settings of the [`VotingDriver`], which records, signs and sends votes.
 pub struct VotingSetup {
     pub keys: VoteKeys,
     pub vote_account: Option<Pubkey>,
@@ -92,7 +92,7 @@ impl<P: VotingIo> VotingDriver<P> {
         }
     }
 
-    /// Takes one input without waiting. Call [`Self::submit_next`] once all waiting inputs are taken.
+    /// Handles one input without blocking. After the last one, call [`Self::submit_next`] to start the vote store call.
     pub fn take(&mut self, input: VotingInput) -> Result<(), Failure> {
         let queued_at = self.io.now();
         match input {
@@ -248,7 +248,7 @@ impl<P: VotingIo> VotingDriver<P> {
         }
     }
 
-    /// Gives the block producer the leader slot claims that it waits for, and refuses `requested` slots without one.
+    /// Tells the block producer, for the leader slots that it waits for, whether the vote store has reserved them.
     fn answer_claims(&mut self, requested: &[Slot]) -> Result<(), Failure> {
         let answers = self.claims.take_answers(requested);
         answers.into_iter().try_for_each(|(slot, claim)| self.io.answer_slot(slot, claim))

@@ -36,7 +36,7 @@ pub trait VotorIo {
     fn ignored(&mut self, what: &IgnoreReason);
 }
 
-/// Drives Votor for one node.
+/// The driver that feeds events to Votor, Alpenglow's voting state machine, and performs the effects that it returns.
 pub struct VotorDriver {
     voter: Voter<AggregateSignature>,
     effects: Vec<Effect<AggregateSignature>>,
@@ -107,8 +107,8 @@ impl VotorDriver {
         result
     }
 
-    /// Handles an input of the role driver or the voting driver. The caller counts `VoterInput::Signed` itself, because
-    /// that takes our rank in the epoch.
+    /// Handles a command to prepare, start or stop voting, or a vote store result. It ignores `VoterInput::Signed`: the
+    /// caller must add our own signed votes to the consensus pool, because only it knows our validator rank.
     pub fn take(&mut self, now: MonoTime, input: VoterInput, io: &mut impl VotorIo) -> Result<(), Failure> {
         match input {
             VoterInput::Prepare(takeover) => self.prepare(takeover.term, takeover.outlives, io),

@@ -1,4 +1,4 @@
-//! Turns changes in the store into hints for the role driver. They speed up a handover, and losing one is harmless.
+//! Turns watched changes of vote store keys into failover events. These only speed up a handover, so they may be lost.
 
 use {
     crate::inputs::FailoverInput,
@@ -25,7 +25,7 @@ pub struct WatchedKeys {
     alive: String,
     /// The key prefix of the vote store's audit log.
     logs: String,
-    /// The keys that only the identity's owner writes: the heartbeat, the tower and the leader slot watermark.
+    /// The keys whose changes show that the voting machine is alive: its heartbeat, tower and highest leader slot.
     signs: [String; 3],
     /// agave's `<identity>/instance` key in etcd, which is all that an agave node writes when it takes the identity.
     agave: Option<String>,
@@ -56,7 +56,8 @@ impl WatchedKeys {
         hints
     }
 
-    /// Decodes a heartbeat. Returns `None` if its sender cannot vote, as that must not delay a takeover.
+    /// Decodes the voting machine's heartbeat. Returns `None` if that machine reports being unable to vote, because
+    /// such a heartbeat must not keep a standby from taking over.
     fn heartbeat(&self, entry: &KeyValue) -> Option<HeartbeatRecord> {
         (entry.key == self.alive)
             .then(|| HeartbeatRecord::decode(&entry.value).ok())?

@@ -1,11 +1,11 @@
-//! Mirrors the keys of agave 2.3's etcd tower storage, so that an agave node can be half of a pair during a migration.
+//! Maintains the keys of agave 2.3's etcd tower storage, so that agave and Tandem can fail over to each other.
 //!
 //! To load its tower, agave puts its start time (8 bytes, Unix milliseconds) into `<identity>/instance` without a
 //! condition. It reads and writes `<identity>/tower` only while that key still has this value (solana-core 2.3,
 //! consensus/tower_storage.rs:EtcdTowerStorage).
 //!
-//! So the instance key is agave's only fence. Our claim overwrites it in the same transaction as the owner record,
-//! which gives both keys the same revision. Every write of the owner compares that revision on both.
+//! Tandem therefore stops agave from voting by overwriting the instance key when it takes over the identity. Each later
+//! write of Tandem requires that key to be unchanged, so an agave node that starts stops Tandem in turn.
 
 use {
     crate::{
@@ -36,8 +36,8 @@ pub struct AgaveView {
     pub tower: Option<Versioned<Vec<u8>>>,
 }
 
-/// Returns the value that our claim puts into agave's instance key. Its highest bit is set, so no agave node can
-/// mistake it for its own value, which is a time in Unix milliseconds.
+/// Returns the value that Tandem writes to agave's etcd key `<identity>/instance` in a takeover. agave writes a time in
+/// Unix milliseconds there, so this value has its highest bit set, and no agave node can take it for its own.
 pub fn instance_value(instance: &InstanceId) -> Vec<u8> {
     let mut value = [0u8; 8];
     value.copy_from_slice(&instance.0[..8]);
@@ -45,8 +45,8 @@ pub fn instance_value(instance: &InstanceId) -> Vec<u8> {
     value.to_vec()
 }
 
-/// Returns the effective owner. An agave node that loaded the tower after the last claim or release owns the identity
-/// without an owner record. The revision stays that of the owner record, because a claim compares it.
+/// Returns the identity's owner, which is an agave node if agave's instance key in etcd is newer than our `owner`
+/// record. The result keeps the revision of `owner` either way, because a takeover is conditional on that revision.
 pub(crate) fn true_owner(
     owner: Option<Versioned<OwnerRecord>>,
     agave: Option<&AgaveView>,

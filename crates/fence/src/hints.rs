@@ -1,5 +1,5 @@
-//! Defines the advisory records: heartbeats, presence, and the hold on automatic failover. Losing or forging one can
-//! cost liveness, but never safety.
+//! Defines the vote store records that guide automatic failover: heartbeats, each machine's status and `failover hold`.
+//! Losing or forging one can cause a late or needless failover, but never a conflicting vote.
 
 use {
     crate::records::{LogRecord, Record},
@@ -14,7 +14,7 @@ pub struct HeartbeatRecord {
     pub beat: u64,
     #[serde(default)]
     pub tip: Slot,
-    /// Whether the heartbeat's sender votes or is about to. Standbys ignore a sender that stays unable to vote.
+    /// Whether the heartbeat's sender votes or is about to. If not, standbys ignore the heartbeat and may take over.
     #[serde(default = "yes")]
     pub may_vote: bool,
     /// Whether the identity's owner sees blocks being finalized.
@@ -41,7 +41,7 @@ pub struct HoldRecord {
     /// The time at which `failover hold` expires, by the reader's wall clock.
     #[serde(default)]
     pub until: Option<UnixMillis>,
-    /// The number of changes to `failover hold` so far, which numbers their audit entries.
+    /// How often `failover hold` has been changed. Each change uses this count as the number of its audit log entry.
     #[serde(default)]
     pub count: u64,
 }
@@ -52,7 +52,7 @@ impl HoldRecord {
         self.on && self.until.is_none_or(|until| now < until)
     }
 
-    /// Returns the `failover hold` state to assume for an unreadable record. It is on, as not failing over is safe.
+    /// Returns the `failover hold` to assume if its record is unreadable: on, because not failing over is always safe.
     pub fn unreadable() -> Self {
         let reason = "the hold record in the store cannot be read".to_owned();
         Self { on: true, by: String::new(), reason, at: UnixMillis(0), until: None, count: 0 }
@@ -73,12 +73,12 @@ pub fn printable(text: &str) -> String {
     text.chars().map(|sign| if sign.is_control() { sign.escape_default().to_string() } else { sign.into() }).collect()
 }
 
-/// Deserializes an operator's text with control characters escaped, so it is safe to print whichever version wrote it.
+/// Deserializes a string and escapes its control characters, because the Tandem version that stored it may not have.
 fn one_line<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
     String::deserialize(input).map(|text| printable(&text))
 }
 
-/// The status that each machine publishes about itself while it has the vote store open. It expires with its lease.
+/// The status that each machine publishes in the vote store. It has an etcd lease, so it expires if the machine dies.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PresenceRecord {
     pub host: String,
@@ -98,16 +98,16 @@ pub struct PresenceRecord {
     /// Whether the machine has a problem that would cost it votes or blocks as the identity's owner.
     #[serde(default)]
     pub is_unfit: bool,
-    /// Whether the machine owns the identity and the chain shows that its votes or blocks are lost.
+    /// Whether the voting machine asks a standby to take over, for example because its votes or blocks do not land.
     #[serde(default)]
     pub asks_for_handover: bool,
     /// How long a write to the vote store usually takes from the reporting machine.
     #[serde(default)]
     pub store_latency_ms: u64,
-    /// The machine's flags for Jito tips as text, for `pair check`. Earlier versions leave it empty.
+    /// The machine's Jito tip flags as text, which `pair check` compares. Older Tandem versions leave it empty.
     #[serde(default)]
     pub tip_flags: String,
-    /// The commit that the machine's binary was built from. Earlier versions leave out this and the next fields.
+    /// The git commit that the machine's binary was built from. Older Tandem versions omit this and all later fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// The start time of the process by its own wall clock, which tells two processes with the same `host` apart.
@@ -119,7 +119,7 @@ pub struct PresenceRecord {
     /// The reason why this standby would refuse to take the identity over, as "problem; remedy".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub objection: Option<String>,
-    /// The machine's own health checks and the state of its notifications. Version 0.2.0 leaves it out.
+    /// The results of the machine's health checks and the state of its operator alerts. Tandem 0.2.0 omits it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<SharedHealth>,
     /// The round trip to the BAM node that the machine would use.
@@ -130,7 +130,7 @@ pub struct PresenceRecord {
     pub has_multicast_route: Option<bool>,
 }
 
-/// A machine's health report. It is untyped here, so that a new format cannot make a presence record unreadable.
+/// A machine's health report. It is raw JSON, so that other versions can still parse a `PresenceRecord` containing it.
 pub type SharedHealth = serde_json::Value;
 
 impl PresenceRecord {
@@ -143,8 +143,8 @@ impl PresenceRecord {
 /// The name of the problem that an identity's owner reports when its blocks are skipped.
 pub const LEADER_SLOTS_LOST: &str = "leader_slots_lost";
 
-/// Why an owner released the identity. It is stored as a `cause=NAME; ` prefix of [`LogRecord::ended`], in the same
-/// transaction as the release. A suffix tells an operator's commands apart, so that 0.2.0 reads them all as `operator`.
+/// The reason why a machine released the identity, stored as a `cause=NAME; ` prefix of [`LogRecord::ended`]. All
+/// operator commands use `cause=operator`, which Tandem 0.2.0 understands, and differ in a suffix such as ` [exit]`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReleaseCause {
     /// An operator released the identity, with a tool or a version that does not record which command it was.
@@ -155,7 +155,7 @@ pub enum ReleaseCause {
     Silence,
     /// An operator ran `set-identity` on another machine.
     Handover,
-    /// A restarted primary asked for the identity.
+    /// The machine that is configured as the primary has restarted and asked to get the identity back.
     Failback,
     /// The identity's owner could not keep running, or its host stopped it.
     Failure,
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn the_released_version_reads_our_presence_record() {
-        /// The presence record as version 0.1.0 declares it.
+        /// A copy of Tandem 0.1.0's `PresenceRecord`, for testing that the current format is compatible with it.
         #[derive(Serialize, Deserialize)]
         struct OldRecord {
             host: String,

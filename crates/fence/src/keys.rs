@@ -5,8 +5,8 @@ use {
     tandem_types::{Hash, InstanceId, Pubkey, Term},
 };
 
-/// The vote store keys of an identity, below `/tandem/v1/<genesis hash>/<identity>/`. The vote account's keys lie
-/// outside that prefix, because they outlive a change of identity.
+/// The names of an identity's keys in the vote store, under `/tandem/v1/<genesis hash>/<identity>/`. Keys about the
+/// vote account lie outside that prefix, because its votes must still be found after it changes to another identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keys {
     /// The prefix `/tandem/v1/<genesis hash>/`.
@@ -14,9 +14,9 @@ pub struct Keys {
     prefix: String,
     /// The etcd keys of agave's tower storage, if `--etcd-mirror-agave-keys` is set.
     agave: Option<AgaveKeys>,
-    /// The vote account and its store key, which is cached because every transaction of an identity's owner needs it.
+    /// The vote account and the key of its `AccountRecord`. The key is cached, because every write of a vote needs it.
     account: Option<Box<(Pubkey, String)>>,
-    /// The vote account's previous identity and its vote store keys. Claiming our identity takes over from it.
+    /// The vote account's previous validator identity and its vote store keys, needed to take over its tower.
     before: Option<Box<(Pubkey, Keys)>>,
     /// The hard fork whose votes and leader slots these keys address.
     chain: ChainKey,
@@ -39,13 +39,13 @@ impl Keys {
         }
     }
 
-    /// Adds the vote account. Claims and vote writes then also require that its vote store record is unchanged.
+    /// Adds the vote account's keys, so that writes fail once another identity has taken over that vote account.
     pub fn for_account(self, vote_account: &Pubkey) -> Self {
         let name = format!("{}account/{vote_account}", self.cluster);
         Self { account: Some(Box::new((*vote_account, name))), ..self }
     }
 
-    /// Sets the other identity that last claimed the vote account, so that its records are read too.
+    /// Adds the keys of the vote account's previous validator identity, so that its owner and tower are read too.
     pub fn after(self, predecessor: Option<Pubkey>) -> Self {
         let before = predecessor.map(|predecessor| {
             let keys = Self::in_cluster(self.cluster.clone(), &predecessor);
@@ -79,7 +79,7 @@ impl Keys {
         self.account.as_ref().map(|named| (&named.0, named.1.clone()))
     }
 
-    /// Returns the other identity that last claimed the vote account, and its keys.
+    /// Returns the vote account's previous validator identity and that identity's vote store keys, if they were added.
     pub fn before(&self) -> Option<(Pubkey, &Keys)> {
         self.before.as_ref().map(|before| (before.0, &before.1))
     }
@@ -94,7 +94,7 @@ impl Keys {
         self.agave.as_ref()
     }
 
-    /// Returns keys for `failover rehearse`, which overlap with neither the real keys nor agave's.
+    /// Returns separate vote store keys for the trial failover of `failover rehearse`, so it cannot affect real votes.
     pub fn rehearsal(&self) -> Self {
         self.shadow(format!("{}{REHEARSAL}", self.prefix))
     }
@@ -130,7 +130,7 @@ impl Keys {
         format!("{}owner", self.prefix)
     }
 
-    /// Returns the key that only process `instance` writes, each time that it claims the identity.
+    /// Returns the key that process `instance` writes on becoming the identity's owner, to prove later that it did.
     pub fn claim(&self, instance: InstanceId) -> String {
         format!("{}claim/{instance}", self.prefix)
     }
@@ -150,7 +150,7 @@ impl Keys {
         format!("{}intent", self.prefix)
     }
 
-    /// Returns the key of the identity owner's leased heartbeat.
+    /// Returns the key of the voting machine's heartbeat, which expires with that machine's etcd lease.
     pub fn alive(&self) -> String {
         format!("{}alive", self.prefix)
     }
@@ -160,12 +160,12 @@ impl Keys {
         format!("{}hold", self.prefix)
     }
 
-    /// Returns the prefix of all machines' leased presence records.
+    /// Returns the key prefix under which each machine publishes its status as a `PresenceRecord`.
     pub fn machines(&self) -> String {
         format!("{}machine/", self.prefix)
     }
 
-    /// Returns the key of one process's presence record.
+    /// Returns the key under which process `instance` publishes its status as a `PresenceRecord`.
     pub fn machine(&self, instance: InstanceId) -> String {
         format!("{}machine/{instance}", self.prefix)
     }
@@ -180,12 +180,12 @@ impl Keys {
         format!("{}note/{number:020}", self.prefix)
     }
 
-    /// Returns the key prefix of the reports that are written later about a term of ownership of the identity.
+    /// Returns the key prefix of the reports on past failovers, such as how many votes and blocks each one missed.
     pub fn reports(&self) -> String {
         format!("{}report/", self.prefix)
     }
 
-    /// Returns the key of the report `name` about a term of ownership. The term is padded, so that keys sort by it.
+    /// Returns the key of the report `name` on the failover with number `term`, which is padded so that keys sort.
     pub fn report(&self, term: u64, name: &str) -> String {
         format!("{}{term:020}/{name}", self.reports())
     }
@@ -195,7 +195,7 @@ impl Keys {
         format!("{}log/", self.prefix)
     }
 
-    /// Returns the key of the `HistoryHead`. It is per vote account, as votes also bind the account's next identity.
+    /// Returns the key of the Alpenglow vote history's summary. It is per vote account, to survive an identity change.
     pub fn votes(&self) -> String {
         format!("{}/head", self.votes_of())
     }
@@ -224,7 +224,8 @@ impl Keys {
     }
 }
 
-/// Returns the prefix of each host's `FilesRecord`. It has no genesis hash, as the reader may lack the genesis yet.
+/// Returns the key prefix under which machines publish where they serve the genesis and snapshots. It contains no
+/// genesis hash, because a new machine reads these keys before it has the genesis.
 pub fn files(vote_account: &Pubkey) -> String {
     format!("/tandem/v1/files/{vote_account}/")
 }

@@ -1,5 +1,5 @@
-//! Defines the key-value interface under the vote store, which etcd, a locked folder and the simulator implement. Only
-//! transactions decide anything, because plain reads may be stale.
+//! Defines the key-value interface under the vote store, which etcd, a local folder and the simulator implement. Every
+//! decision about who may sign uses a transaction, because a plain read may return stale data.
 
 use {std::time::Duration, thiserror::Error};
 
@@ -19,7 +19,7 @@ pub enum Op {
         key: String,
         value: Vec<u8>,
     },
-    /// Writes a key that disappears when this process stops renewing its lease. Safety must never depend on it.
+    /// Writes a key that expires when this process stops renewing its lease. Never use it to decide who may sign.
     PutLeased {
         key: String,
         value: Vec<u8>,
@@ -84,7 +84,7 @@ impl TxnReply {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Error)]
 pub enum KvError {
-    /// The transaction may or may not have happened: resolve it before doing anything else.
+    /// The transaction may or may not have been applied. The caller must find out which before it goes on.
     #[error("no answer from {endpoint} within the deadline: the write may have happened ({reason})")]
     Unknown { endpoint: String, reason: String },
     /// The transaction did not happen.
@@ -95,7 +95,7 @@ pub enum KvError {
     Refused { endpoint: String, reason: String },
 }
 
-/// A change seen by a watch. Watches can lose events, so safety must never depend on them.
+/// A change of a watched key in the vote store. Events can be lost, so they must never decide who may sign.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchEvent {
     Put(KeyValue),
@@ -111,13 +111,14 @@ pub enum WatchEvent {
 pub trait Kv: Send {
     fn txn(&mut self, txn: &Txn, deadline: Duration) -> Result<TxnReply, KvError>;
 
-    /// Performs a transaction that writes only to the store with this id. A store that can be replaced while it is open
-    /// must implement this, or a paused owner could write under a claim that a backup has brought back.
+    /// Performs a transaction, but writes only if the store has this id. A backend that can be restored from a backup
+    /// while open must override this. Otherwise a former voting machine could write again if the backup names it as the
+    /// identity's owner.
     fn txn_in(&mut self, _store: u64, txn: &Txn, deadline: Duration) -> Result<TxnReply, KvError> {
         self.txn(txn, deadline)
     }
 
-    /// Accepts the store's current data on an operator's command, and resets the detection of restores.
+    /// Stops treating the store as restored from a backup, because an operator has accepted its current data.
     fn adopt(&mut self) {}
 
     /// Returns the store's name for messages, such as `etcd https://10.0.0.1:2379,…` or `folder /var/lib/…`.

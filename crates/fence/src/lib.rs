@@ -1,8 +1,9 @@
 //! Defines the vote store's keys, records and transactions, which let at most one machine sign for an identity. It does
-//! no I/O. Every deciding write changes a revision that it compares, so it is applied at most once.
+//! no I/O. A write that permits signing is conditional on the revision of a key that it changes, so it is applied at
+//! most once, even if it is resent.
 //!
 //! Read `records.rs` first, then `protocol.rs` and `protocol/claim.rs`. The rules are in docs/failover.md, and
-//! `tower-storage/src/store/tests/model.rs` checks all orders of events.
+//! `tower-storage/src/store/tests/model.rs` model-checks them under every order of events.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -1,4 +1,4 @@
-//! Defines each store operation's compares and writes, and what its reply or the lack of one means.
+//! Defines each vote store operation's conditions (compares) and writes, and what its reply or the lack of one means.
 //!
 //! An operation is one transaction that is resent unchanged until its outcome is known. That is safe because each write
 //! changes a revision that it compares, so at most one copy can succeed, however late. A resent copy either succeeds,
@@ -8,8 +8,8 @@
 //!   operation   compare                                   write
 //!   claim       owner, account == what was read           owner(term+1), account, log;  read tower, window
 //!   vote        owner, account == my claim, tower == mine tower
-//!   slot        owner, account == my claim, window == mine window (the watermark only rises)
-//!   votes       owner, account == my claim, head == mine   head, windows of votes (see `votes.rs`)
+//!   slot        owner, account == my claim, window == mine window (the highest leader slot, which only rises)
+//!   votes       owner, account == my claim, head == mine   head (history summary), Alpenglow votes (see `votes.rs`)
 //!   release     owner == my claim                         owner(released), log
 //!   intent      owner == what was read                    intent
 //! ```
@@ -52,7 +52,7 @@ use {
     thiserror::Error,
 };
 
-/// All records of an identity, read in one transaction.
+/// An identity's entries in the vote store, such as its owner, tower and highest leader slot, read in one transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreView {
     pub owner: Option<Versioned<OwnerRecord>>,
@@ -64,9 +64,9 @@ pub struct StoreView {
     pub agave: Option<AgaveView>,
     /// The record of the identity that last claimed the vote account, if a vote account was given.
     pub account: Option<Versioned<AccountRecord>>,
-    /// The records of the vote account's previous identity, if `Keys::after` has named one.
+    /// The owner and tower of the vote account's previous validator identity, if `Keys::after` has named one.
     pub before: Option<Predecessor>,
-    /// The revision of the newest heartbeat of this identity or its predecessor, or 0 if there is none.
+    /// The vote store revision of the last heartbeat under this or the vote account's previous identity, or 0.
     pub beat: Revision,
     pub revision: Revision,
     pub store_id: u64,
@@ -78,7 +78,7 @@ impl StoreView {
         revision_of(self.owner.as_ref())
     }
 
-    /// Returns the owner record's term, or 0 if the identity was never claimed.
+    /// Returns the current term, a number that rises each time a process takes the identity, or 0 if none ever has.
     pub fn term(&self) -> Term {
         self.owner.as_ref().map_or(Term(0), |owner| owner.value.term)
     }
@@ -105,7 +105,7 @@ fn revision_of<T>(found: Option<&Versioned<T>>) -> Revision {
     found.map_or(0, |found| found.mod_revision)
 }
 
-/// A fencing token from claiming the identity. Each vote store write checks it, and fails after a newer claim.
+/// The fencing token of the process that owns the identity. Vote store writes with it fail once another takes over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
     pub term: Term,
@@ -113,7 +113,7 @@ pub struct Fence {
     pub owner_revision: Revision,
 }
 
-/// The fencing token of the identity's owner, and the current revisions of the records that only it may write.
+/// The fencing token of the identity's owner, with the vote store revisions of its tower and its highest leader slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ownership {
     pub fence: Fence,
@@ -122,7 +122,7 @@ pub struct Ownership {
     pub watermark: Option<Slot>,
 }
 
-/// The newest vote store revision that this process has seen. A lower one means a restored or replaced store (I6).
+/// The highest vote store revision that this process has seen. A later reply below it shows that the store lost data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SeenRevision {
     pub store_id: Option<u64>,
@@ -242,7 +242,7 @@ impl<O: Operation> PendingOperation<O> {
         self.operation.txn()
     }
 
-    /// Handles the result of one attempt. Fails if this process is fenced or the vote store cannot be trusted.
+    /// Handles the result of one attempt. Fails if another process now owns the identity or the store is untrusted.
     pub fn handle(
         &mut self,
         seen_revision: &mut SeenRevision,
@@ -262,14 +262,14 @@ impl<O: Operation> PendingOperation<O> {
         }
     }
 
-    /// Returns a read that shows whether an unanswered write was applied. Even a store out of space answers it.
+    /// Returns a read-only transaction, which even a full etcd answers, to see if an unanswered write was applied.
     pub fn read_back(&self) -> Txn {
         let Txn { compares, otherwise, .. } = self.operation.txn();
         Txn { compares: compares.clone(), then: Vec::new(), otherwise: otherwise.clone() }
     }
 
-    /// Handles the reply to `read_back`. Returns `Some` if the write was applied or never will be. While the compares
-    /// still hold, a delayed attempt may yet be applied.
+    /// Handles the reply to [`Self::read_back`]. Returns `Some` if the unanswered write was applied or never can be.
+    /// Returns `None` while the write's conditions still hold, because a delayed copy of it could still succeed.
     pub fn handle_read_back(
         &mut self,
         seen_revision: &mut SeenRevision,
@@ -299,7 +299,7 @@ fn unchanged(key: String, mod_revision: Revision) -> Compare {
     Compare { key, mod_revision }
 }
 
-/// Returns the reads of all records. They are each write's `otherwise` branch, so that a refusal shows its cause.
+/// Returns reads of all the identity's keys. A write runs them if its conditions fail, so that its reply shows why.
 fn get_all(keys: &Keys) -> Vec<Op> {
     let keys_of_all = [keys.owner(), keys.tower(), keys.window(), keys.intent(), keys.votes(), keys.alive()];
     let mut reads: Vec<Op> = keys_of_all.into_iter().map(get).collect();
@@ -329,13 +329,13 @@ impl ReadLayout {
     }
 }
 
-/// Returns the compares that prove our claim. A restored store reuses revisions, and may give ours to another machine's
-/// claim, but it then lacks this process's own claim key.
+/// Returns the conditions that hold only while this process owns the identity. It checks a per-process key besides the
+/// owner key, because a store restored from a backup may reuse our revision number for another machine's takeover.
 fn claimed(keys: &Keys, fence: &Fence) -> [Compare; 2] {
     [keys.owner(), keys.claim(fence.instance)].map(|key| unchanged(key, fence.owner_revision))
 }
 
-/// Returns the conditions of each fenced write. They fail once a Tandem or agave node claims the identity after us.
+/// Returns the conditions that make a vote store write fail once another Tandem or agave node has taken the identity.
 fn owned(keys: &Keys, fence: &Fence) -> Vec<Compare> {
     let mut compares = claimed(keys, fence).to_vec();
     if let Some(agave) = keys.agave() {
@@ -376,7 +376,7 @@ fn view_of(shape: ReadLayout, reply: &TxnReply) -> Result<StoreView, Fault> {
     })
 }
 
-/// Checks that a successful write has read us as the identity's owner, as a second defense behind its conditions.
+/// Double-checks that the owner record which a successful write read back names this process as the identity's owner.
 fn check_owner(fence: &Fence, read: &[KeyValue]) -> Result<(), Fault> {
     let owner = record::<OwnerRecord>(read)?;
     match &owner {
@@ -392,7 +392,7 @@ fn is_own(fence: &Fence, owner: &Versioned<OwnerRecord>) -> bool {
         && !owner.value.released
 }
 
-/// Checks after a refused write that we are still the owner. If so, the caller examines the key that it wrote.
+/// Checks, after the vote store refused a write, that this process still owns the identity and the vote account.
 fn still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     match &view.owner {
         Some(owner) if is_own(fence, owner) => match &view.agave {
@@ -406,7 +406,7 @@ fn still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     }
 }
 
-/// Fails if the vote account's record has changed although we still own the identity. A real claim changes both.
+/// Fails if the `AccountRecord` changed while we still own the identity. No takeover does that, so it means tampering.
 fn account_still_own(fence: &Fence, view: &StoreView) -> Result<(), Fault> {
     match &view.account {
         Some(account) if account.mod_revision != fence.owner_revision => {

@@ -11,14 +11,14 @@ use {
     thiserror::Error,
 };
 
-/// The record of the process that owns the identity. Its `mod_revision` is the fence that all its writes compare.
+/// The record of which process may sign for the identity. That process's writes fail once this record has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OwnerRecord {
     pub term: Term,
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
-    /// The machine's name, which also tells its own earlier run from another machine. Two nodes of a pair need
-    /// different names even on one computer.
+    /// The owning machine's name. A restarted node recognizes its own record by it, so the two nodes of a failover pair
+    /// need different names even if they run on one computer.
     pub host: String,
     pub version: String,
     /// The identity this machine uses while it is standby (base58).
@@ -28,27 +28,27 @@ pub struct OwnerRecord {
     /// Whether the owner has released the identity, so that any machine may claim it at once.
     #[serde(default)]
     pub released: bool,
-    /// A field reserved for the id of the heartbeat's lease. This version never sets it, and fencing ignores it.
+    /// An unused field, reserved for the id of the etcd lease of the owner's heartbeat. It is never set or checked.
     #[serde(default)]
     pub lease: Option<u64>,
     pub preference: Preference,
     /// The machine's wall clock time when it claimed the identity, for information only.
     #[serde(default)]
     pub claimed_at: UnixMillis,
-    /// A random number that shows after a lost reply who claimed the identity, as a cloned or rolled-back process has
-    /// all other fields equal. It is 0 in records of the first version, which no process takes for its own.
+    /// A random number by which a process recognizes its own takeover if the reply was lost. A clone of the process
+    /// would write the same other fields. Records from Tandem's first version have 0, which never counts as a match.
     #[serde(default)]
     pub nonce: Nonce,
     /// The vote account that the identity's owner records votes for. Tandem's first version omits it.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub vote_account: Option<Pubkey>,
-    /// The identity that has taken the vote account over, and whose claim wrote this record.
+    /// The vote account's new validator identity, if that identity wrote this record to stop this one from signing.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<Pubkey>,
-    /// Why the identity was released, copied from [`LogRecord::ended`] to save a read. Versions up to 0.2.0 omit it.
+    /// Why the identity was released. It repeats [`LogRecord::ended`] to save a read. Tandem up to 0.2.0 omits it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
-    /// The id of the machine that owns the identity, stable across restarts. Tools and versions up to 0.2.0 have none.
+    /// The owning machine's id, which survives restarts. `None` if a CLI tool or Tandem up to 0.2.0 wrote the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,
     /// The reason, if the identity was claimed in a planned handover. The old owner then finishes its leader slots.
@@ -57,7 +57,8 @@ pub struct OwnerRecord {
 }
 
 impl OwnerRecord {
-    /// Returns whether the identity can be claimed from this owner as a planned handover. Older ones must release it.
+    /// Returns whether a planned handover may take the identity directly from this owner. An owner that runs Tandem
+    /// 0.2.0 or older must be asked to release the identity first.
     pub fn accepts_handover_claim(&self) -> bool {
         self.machine.is_some() && self.moved_to.is_none()
     }
@@ -68,11 +69,11 @@ impl OwnerRecord {
     }
 }
 
-/// The latest claim of a vote account, under any identity. Only claims write it, together with the owner record, so
-/// both get the same `mod_revision`.
+/// The record of which identity and process last took over a vote account. It is always written in one transaction with
+/// that identity's [`OwnerRecord`], so both have the same `mod_revision`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AccountRecord {
-    /// The format version, such as [`ACCOUNT_SHAPE`]. An unknown one is refused, as it may imply unknown rules.
+    /// The record's format version, such as [`ACCOUNT_SHAPE`]. Readers refuse an unknown one, which may have new rules.
     pub shape: u32,
     #[serde(with = "address")]
     pub identity: Pubkey,
@@ -80,24 +81,27 @@ pub struct AccountRecord {
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
     pub nonce: Nonce,
-    /// The earlier identity that signed the vote account's inherited tower. The first new vote replaces that tower.
+    /// The vote account's previous identity, if the tower was copied from it and so has its signature until we vote.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub tower_of: Option<Pubkey>,
-    /// The last hard fork of each chain in which the vote account was claimed, in order. The first has no key suffix.
+    /// The hard fork slot of each of the vote account's vote histories, oldest first. `None` means no hard fork.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forks: Vec<Option<Slot>>,
-    /// The chains of `forks` in more detail. An older version drops this field when it claims. That is correct, because
-    /// it may then add votes of any shred version to a history.
+    /// The details, such as the shred version, of each vote history in `forks`. An older Tandem drops this field when
+    /// it takes over. That is intended: it ignores shred versions, so the details would no longer be reliable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chains: Vec<ChainRecord>,
 }
 
 pub const ACCOUNT_SHAPE: u32 = 1;
-/// The record format for vote histories on several hard forks. Older versions would read the wrong one, so refuse it.
+/// The format version of an [`AccountRecord`] with vote histories for several hard forks. It locks out older Tandem
+/// versions, which would read the wrong history.
 pub const FORKED_ACCOUNT_SHAPE: u32 = 2;
-/// The record format for two chains with one hard fork slot. Older versions would confuse them, and refuse it.
+/// The format version of an [`AccountRecord`] after two cluster restarts at the same hard fork slot. It locks out older
+/// Tandem versions, which would mix up the two vote histories.
 pub const REPEATED_FORK_ACCOUNT_SHAPE: u32 = 3;
-/// The record format once an account's votes are exported for good. Older versions refuse it, unlike a new field.
+/// The format version of an [`AccountRecord`] whose votes were exported, so that no node may vote from this store. It
+/// is a version and not a flag, because older Tandem versions ignore unknown fields but refuse unknown versions.
 pub const SEALED_ACCOUNT_SHAPE: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -107,7 +111,7 @@ pub enum Preference {
     Secondary,
 }
 
-/// The watermark, which is the highest leader slot ever claimed for the identity.
+/// The vote store's record of the highest leader slot that any machine has reserved for the identity (the watermark).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WindowRecord {
     pub term: Term,
@@ -115,8 +119,8 @@ pub struct WindowRecord {
     /// A random number by which the writer recognizes this record after a lost reply.
     #[serde(default)]
     pub nonce: Nonce,
-    /// The slot above which the identity's owner began no block before releasing it, so the next owner may claim those
-    /// slots again. `watermark` never goes down, because versions that ignore this field would distrust the store.
+    /// Reserved leader slots above this one were unused when the identity was released, so the next owner may lead
+    /// them. `watermark` is not lowered instead, because older Tandem versions would take that for a loss of data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given_back_above: Option<Slot>,
 }
@@ -125,7 +129,7 @@ pub struct WindowRecord {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Nonce(pub u64);
 
-/// A claimant's request that the owner of `term_seen` release the identity.
+/// A standby's request, stored in the vote store, that the machine owning the identity in `term_seen` hand it over.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct IntentRecord {
     /// The host name of the identity's owner, as the requesting machine read it.
@@ -135,7 +139,7 @@ pub struct IntentRecord {
     /// The process that asks for the identity.
     #[serde(with = "instance_hex")]
     pub instance: InstanceId,
-    /// How long the requester waits for the identity's release. Each side counts from writing or seeing this record.
+    /// How long the requester waits for the handover. It counts from its write, and the owner from seeing the request.
     pub deadline_ms: u64,
     pub reason: String,
     pub term_seen: Term,
@@ -161,7 +165,7 @@ pub struct LogRecord {
     pub watermark: Option<Slot>,
     #[serde(default)]
     pub previous_host: Option<String>,
-    /// The reason why this ownership of the identity ended. Earlier versions wrote it over `reason`.
+    /// The reason why this process stopped owning the identity. Older Tandem versions store it in `reason` instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! Defines how a vote account's Alpenglow vote history is stored: a set of votes for each slot, as readable text.
 //!
-//! Alpenglow has no lockouts, so a vote concerns only its own slot. The history therefore has one key for each leader
-//! window, and a head that every write changes and compares.
+//! Alpenglow has no lockouts, so a new vote leaves other slots unchanged, and each leader window can have its own key.
+//! Every write also updates one summary key, [`HistoryHead`], and fails if another writer has changed it.
 
 use {
     crate::records::{BadRecord, Nonce, Record},
@@ -11,18 +11,18 @@ use {
     tandem_types::{BlockId, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
 
-/// The summary of a vote history. Each write of votes changes it, and the next write compares its revision.
+/// The summary of a stored Alpenglow vote history. Every write of votes updates it, which reveals concurrent writers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct HistoryHead {
-    /// The format version, [`VOTES_SHAPE`]. An unknown one is refused, as it may imply unknown rules.
+    /// The history's format version, [`VOTES_SHAPE`]. Readers refuse an unknown one, which may have new rules.
     pub shape: u32,
     pub term: Term,
     /// A random number by which the writer recognizes this record after a lost reply.
     pub nonce: Nonce,
-    /// No new vote is cast up to this slot, because those slots are rooted or their votes are unknown. Above it, a
-    /// leader window without a key has no votes.
+    /// The slot up to which new votes are forbidden, because those slots are rooted or their past votes are unknown.
+    /// Above it the history is complete, so a slot without stored votes was never voted in.
     pub closed: Slot,
-    /// The highest slot ever voted in. After `failover recover`, the last slot in which the identity may have led.
+    /// The highest slot ever voted in. `failover recover` sets it to the last slot that the identity may have led.
     pub newest: Option<Slot>,
 }
 

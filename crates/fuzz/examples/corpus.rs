@@ -1,4 +1,4 @@
-//! Writes the seeds and past findings of every target to `FOLDER/TARGET`. Usage: corpus FOLDER
+//! Writes each fuzz target's seed inputs and past failing inputs to `FOLDER/TARGET`. Usage: corpus FOLDER
 
 use std::{env, fs, io, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! Keys, captures and a short chain, which several targets use.
+//! Test data that several fuzz targets share: keypairs, captured packets and a short blockchain.
 
 use {
     solana_account::Account,
@@ -17,7 +17,7 @@ use {
 
 pub(crate) static KEYPAIR: LazyLock<Keypair> = LazyLock::new(|| Keypair::new_from_array([1; 32]));
 
-/// The runtime of the fuzzed servers and their clients. It has one thread, so a server runs only during a check.
+/// The tokio runtime of the fuzzed servers. It has no background threads, so they run only while an input is tested.
 pub(crate) static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build().unwrap());
 
@@ -94,7 +94,7 @@ pub(crate) fn transfer(lamports: u64, blockhash: Hash) -> VersionedTransaction {
     solana_system_transaction::transfer(&KEYPAIR, &pubkey(9), lamports, blockhash).into()
 }
 
-/// Returns the genesis of two validators. The first has identity 2, vote account 3 and stake account 4.
+/// Returns a genesis with two validators. The first's identity, vote and stake keys are `pubkey(2)` to `pubkey(4)`.
 fn genesis() -> Genesis {
     let validator = |first: u8| ValidatorSpec {
         identity: pubkey(first),

@@ -1,5 +1,5 @@
-//! Provides the checks, seeds and mutator that the fuzz targets in `fuzz/` and the property tests share. A check takes
-//! any bytes, panics on a finding, and reaches only its own files and servers.
+//! Provides the check functions, seed inputs and mutator that the fuzz targets in `fuzz/` and the property tests share.
+//! A check accepts any bytes, panics if it finds a bug, and touches only files and servers that it created.
 //!
 //! Read `targets/gossip.rs` first, then `mutate.rs`. docs/testing.md explains how to run them.
 
@@ -13,7 +13,7 @@ pub mod targets;
 pub use limits::CountingAllocator;
 use std::{fs, path::Path};
 
-/// A parser or a piece of SIMD code, with the properties that it must have for any input.
+/// A fuzz target: the function that tests a parser or SIMD routine with one input, its seed inputs and its heap limit.
 pub struct Target {
     pub name: &'static str,
     /// The function that tests one input. It panics on a violation, and returns whether the input was valid.
@@ -25,7 +25,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Checks that every seed is valid. This also starts the target's servers, so that `run` does not measure them.
+    /// Checks that every seed input is valid. It also starts any servers, so `run`'s limits do not count their startup.
     pub fn prepare(&self) {
         for (index, seed) in (self.seeds)().iter().enumerate() {
             assert!(

@@ -1,4 +1,4 @@
-//! Measures the heap memory of a check, and limits its processor time.
+//! Measures the heap memory and limits the CPU time that testing one fuzz input takes.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -54,7 +54,7 @@ pub(crate) fn measure_heap<T>(work: impl FnOnce() -> T) -> (T, usize) {
     (work(), PEAK.load(Relaxed) - before)
 }
 
-/// Aborts the process unless it is dropped in time. It counts processor time, so a busy machine causes no finding.
+/// A guard that aborts the process if a fuzz input takes too long. It counts CPU time, so load causes no false alarm.
 pub(crate) struct ProcessorDeadline;
 
 impl ProcessorDeadline {

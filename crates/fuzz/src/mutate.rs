@@ -38,8 +38,8 @@ pub fn mutate(input: &mut Vec<u8>, seed: u64) {
     }
 }
 
-/// Returns the places of the little-endian numbers of `width` bytes that could be a count or a size, because they do
-/// not exceed the bytes that follow them. Of a run of zeros, only the start counts.
+/// Returns the byte ranges in a fuzz input that may be length fields: little-endian numbers of `width` bytes that are
+/// at most the number of bytes after them. In a run of zero bytes, only the first position is returned.
 pub fn count_fields(input: &[u8], width: usize) -> Vec<Range<usize>> {
     let is_count = |field: &Range<usize>| match read_number(&input[field.clone()]) {
         0 => field.start == 0 || input[field.start - 1] != 0,
@@ -71,7 +71,7 @@ fn falsify_count(input: &mut [u8], rng: &mut ChaCha8Rng) {
     write_number(&mut input[field], *counts.choose(rng).unwrap());
 }
 
-/// Raises a length field and repeats the bytes after it. That gives a valid list if the element size is guessed.
+/// Tries to lengthen a serialized list: raises a length field, and repeats the bytes after it by a guessed item size.
 fn grow_list(input: &mut Vec<u8>, rng: &mut ChaCha8Rng) {
     let Some(field) = pick_count(input, rng) else { return };
     let element_bytes = *[1, 8, 12, 16, 32, 40, 48, 64, input.len() - field.end].choose(rng).unwrap();
@@ -118,7 +118,7 @@ fn mutate_json(value: &mut Value, rng: &mut ChaCha8Rng) {
     }
 }
 
-/// Returns a number next to a power of two, most often next to the end of an integer type.
+/// Returns a random number next to a power of two, most often next to the maximum value of an integer type.
 fn extreme(rng: &mut ChaCha8Rng) -> u64 {
     let bits = *[rng.random_range(0..24), rng.random_range(0..64), 8, 16, 32, 63, 64, 64].choose(rng).unwrap();
     1_u64.unbounded_shl(bits).wrapping_add_signed(rng.random_range(-2..=1))

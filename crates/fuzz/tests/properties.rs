@@ -1,4 +1,4 @@
-//! Runs each fuzz target's check on its seeds, on its past findings, and on a fixed series of mutations.
+//! Runs each fuzz target as a normal test: on its seed inputs, on inputs that once failed, and on fixed mutations.
 
 #![allow(clippy::unwrap_used)]
 
@@ -116,7 +116,7 @@ fn run(target: &Target, input: &[u8]) -> bool {
     result.unwrap()
 }
 
-/// Keeps the other tests of this process waiting, because memory and panics are counted for all threads.
+/// Takes a lock that makes the tests run one at a time, because heap use and panics are counted for the whole process.
 fn run_alone() -> MutexGuard<'static, ()> {
     static LOCK: Mutex<()> = Mutex::new(());
     static HOOK: Once = Once::new();

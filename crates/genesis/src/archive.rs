@@ -87,11 +87,11 @@ fn is_blockstore(folder: &OsStr) -> bool {
     folder == "rocksdb" || folder == "rocksdb_fifo"
 }
 
-/// The limit on decompression. For comparison, agave unpacks at most 10 MiB by default.
+/// The most that a genesis archive may unpack to: 64 MiB plus 1,000 times its size. agave's default is 10 MiB.
 const EXPANSION: ExpansionLimit = ExpansionLimit { free_bytes: 64 << 20, ratio: 1_000 };
 /// The most members that an archive may have (hardened_unpack.rs: `MAX_GENESIS_ARCHIVE_UNPACKED_COUNT`).
 const ENTRIES_MAX: usize = 100;
-/// The allowance for the tar headers, names and padding of `ENTRIES_MAX` members.
+/// The bytes that a genesis archive may have beyond its files' content, for tar headers, names and padding.
 const OVERHEAD_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub struct ValidatorSpec {
     pub lamports: u64,
     /// The balance of the stake account, including its rent-exempt reserve.
     pub stake_lamports: u64,
-    /// The validator's BLS public key. `None` writes 48 zeros, as solana-genesis does, and the validator is admitted.
+    /// The validator's BLS public key. `None` writes 48 zeros like solana-genesis, which still counts as having a key.
     pub bls: Option<[u8; 48]>,
 }
 
@@ -122,7 +122,7 @@ pub fn features_for_steady_slots() -> Vec<Pubkey> {
     ]
 }
 
-/// The gates whose rules the execution engine applies even if they are inactive. agave before 4.5 checks them.
+/// The feature gates that Tandem's SVM always treats as active. agave before 4.5 behaves differently if they are not.
 pub const FEATURES_ALWAYS_OBEYED: [Pubkey; 4] = [
     curve25519_syscall_enabled::ID,
     enable_bls12_381_syscall::ID,
@@ -255,7 +255,7 @@ impl DevelopmentGenesis {
         self.rent_exempt(data, feature::id())
     }
 
-    /// Returns the deprecated stake config, which some programs still read. An empty list of config keys precedes it.
+    /// Returns the deprecated stake config account, which some programs still read. Its data starts with zero keys.
     #[allow(deprecated)]
     fn stake_config_account(&self) -> Account {
         let mut data = vec![0];
@@ -320,7 +320,7 @@ fn stake_config_id() -> Pubkey {
 
 /// The seed for deriving a BLS key (agave-votor-messages consensus_message.rs: `BLS_KEYPAIR_DERIVE_SEED`).
 const BLS_KEY_SEED: &[u8] = b"alpenglow";
-/// The funds for 100 admission tickets of 1.6 SOL (solana-genesis main.rs: `DEFAULT_VAT_MINIMUM_LAMPORTS`).
+/// A vote account's funds for 100 epochs of the 1.6 SOL admission fee (solana-genesis: `DEFAULT_VAT_MINIMUM_LAMPORTS`).
 const ADMISSION_TICKETS_LAMPORTS: u64 = 100 * 1_600_000_000;
 
 #[cfg(test)]

@@ -21,12 +21,12 @@ pub struct Genesis {
     pub hash: Hash,
     /// The cluster's shred version before any hard fork.
     pub shred_version: u16,
-    /// The operator's settings for the banks of this cluster. They are no part of the genesis file.
+    /// The operator's settings for handling unknown feature gates. They are not part of the genesis file.
     pub features: tandem_types::FeatureSettings,
 }
 
 impl Genesis {
-    /// Returns true if the cluster has run Alpenglow since slot 0. Other clusters have moved to it, or will.
+    /// Returns whether Alpenglow is active from slot 0. It is false for a cluster that migrates from Tower BFT.
     pub fn begins_with_alpenglow(&self) -> bool {
         self.config.accounts.contains_key(&agave_feature_set::alpenglow::id())
     }
@@ -45,8 +45,7 @@ impl Genesis {
         Self::new(bincode::deserialize(bytes).map_err(GenesisError::Decode)?)
     }
 
-    /// Loads a genesis.bin, a genesis.tar.bz2 or a folder with either. In a folder it prefers genesis.bin, which the
-    /// node itself unpacked or was given.
+    /// Loads a genesis.bin, a genesis.tar.bz2 or a folder with either. If a folder has both, it reads genesis.bin.
     pub fn load(path: &Path) -> Result<Self, GenesisError> {
         if path.is_dir() {
             let candidates = [path.join(GENESIS_FILE), path.join(ARCHIVE_FILE)];
@@ -85,7 +84,7 @@ impl Genesis {
         replace(&path, |file| archive::write(file, &bytes)).map_err(|source| GenesisError::Write { path, source })
     }
 
-    /// Builds slot 0's entries, shreds and block id. This takes a whole slot of PoH hashes, so call it once.
+    /// Builds slot 0's entries, shreds and block id. It computes a whole slot of PoH hashes, so keep the result.
     pub fn slot_zero(&self) -> SlotZero {
         SlotZero::new(self)
     }

@@ -1,7 +1,7 @@
-//! The marker file of a new cluster. It is written with the genesis, and removed before the first vote.
+//! The marker file of a new cluster. It is written when the genesis is created, and removed before the first vote.
 //!
-//! A validator that lost its disk looks like one that has never voted, and every node has the genesis. Only this marker
-//! therefore shows that an empty vote history is correct.
+//! An empty vote history can mean that the validator has never voted, or that it has lost its disk and could now
+//! contradict its earlier votes. The marker proves the first case, in which it is safe to start voting.
 
 use {
     crate::error::GenesisError,
@@ -36,7 +36,7 @@ impl NewClusterMarker {
         self.0.is_some()
     }
 
-    /// Removes the new cluster's marker file durably. Call this before sending a vote or any other binding message.
+    /// Durably removes the file that says that this validator has never voted. Call it before sending a vote or block.
     pub fn end(&mut self) -> Result<(), GenesisError> {
         let Some(path) = &self.0 else { return Ok(()) };
         let folder = path.parent().unwrap_or(path);

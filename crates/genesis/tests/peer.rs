@@ -1,4 +1,4 @@
-//! agave's `solana-genesis` in `$TANDEM_PEER/bin` makes a genesis of the same keys, and ours must be equal to it.
+//! Tests that our genesis equals the one that agave's `solana-genesis`, in `$TANDEM_PEER/bin`, makes for the same keys.
 
 use {
     std::{fs, path::Path, process::Command, time::Duration},
@@ -108,7 +108,7 @@ fn plan(case: &Case, creation_time: i64) -> DevelopmentGenesis {
     }
 }
 
-/// Asks `solana-genesis` for the planned cluster, which it writes to `ledger` in `folder`.
+/// Runs agave's `solana-genesis` with the settings of `plan`, which writes a genesis to `<folder>/ledger`.
 fn run_solana_genesis(folder: &Path, plan: &DevelopmentGenesis) {
     let write = |name: &str, bytes: &[u8]| fs::write(folder.join(name), bytes).expect("a writable folder");
     let hashes = plan.hashes_per_tick.map_or("sleep".to_owned(), |hashes| hashes.to_string());

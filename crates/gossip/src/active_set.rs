@@ -8,7 +8,8 @@ use {
     tandem_types::Pubkey,
 };
 
-/// Push peers, in one bucket per power of two of min(our stake, origin's stake), as in agave's push_active_set.rs.
+/// The peers that gossip pushes CRDS values to, in buckets as in agave's push_active_set.rs. A value uses the bucket
+/// for the logarithm of our stake or of its origin's stake, whichever is smaller.
 #[doc(alias = "PushActiveSet")]
 pub struct ActiveSet {
     buckets: [Vec<Peer>; BUCKETS],
@@ -26,7 +27,7 @@ impl ActiveSet {
         Self { buckets: std::array::from_fn(|_| Vec::new()) }
     }
 
-    /// Returns the peers to which we push a value of `origin`. Our own values cannot be pruned.
+    /// Returns the peers to which we push a CRDS value of `origin`. For our own values, prune messages are ignored.
     pub fn targets(
         &self,
         me: &Pubkey,
@@ -123,7 +124,7 @@ fn bucket_of_stake(stake: u64) -> usize {
 }
 
 const BUCKETS: usize = 25;
-/// The most pruned origins per peer. At this size they are cleared, and the peer may prune again.
+/// The most pruned origins kept per push peer. A full set is cleared, so the peer has to send its prunes again.
 const PRUNED_MAX: usize = 1_024;
 
 #[cfg(test)]

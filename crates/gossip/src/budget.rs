@@ -1,4 +1,4 @@
-//! Limits the table scans and the response bytes that pull requests may cost.
+//! Rate-limits the serving of gossip pull requests: both the work of scanning the CRDS table and the bytes sent back.
 
 use {
     std::{collections::BTreeMap, net::IpAddr},
@@ -72,7 +72,8 @@ impl ScanBudget {
     }
 }
 
-/// Returns a pull filter's cost: the values under its mask times its keys (cluster_info.rs:pull_request_scan_cost).
+/// Returns the work of serving a pull request: the number of CRDS values that its mask selects, times the hash
+/// functions (`keys`) of its Bloom filter (agave's cluster_info.rs:pull_request_scan_cost).
 pub fn scan_cost(records: usize, mask_bits: u32, keys: usize) -> u64 {
     let scanned = (records >> mask_bits.min(12)).max(1) as u64;
     scanned.saturating_mul(keys.max(8) as u64)
@@ -81,7 +82,8 @@ pub fn scan_cost(records: usize, mask_bits: u32, keys: usize) -> u64 {
 const SEND_BYTES_PER_NODE: u64 = 1024;
 const SEND_INTERVAL_MS: u64 = 100;
 const SEND_INTERVALS_SAVED: u64 = 5;
-/// The fewest staked nodes that the pull response budget assumes. agave's 2 makes joining a small cluster slow.
+/// The byte budget for pull responses grows with the number of staked nodes, and assumes at least this many. agave
+/// assumes 2, which leaves a small cluster so few bytes that a new node is slow to join.
 const STAKED_NODES_ASSUMED_MIN: u64 = 16;
 const SCAN_CAPACITY: u64 = 16 * 65_536;
 const SCAN_PER_MS: u64 = 4 * 65_536 / 1000;

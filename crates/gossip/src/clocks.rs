@@ -1,5 +1,5 @@
-//! Estimates the offset between our wall clock and the cluster's. Peers silently reject a node whose clock is 15 s off.
-//! It still receives the contact infos that peers push themselves, and those carry their time.
+//! Estimates how far our wall clock is from the cluster's, because gossip peers silently ignore a node that is over 15
+//! s off. The estimate uses the timestamps of peers' pushed contact infos, which even such a node still receives.
 
 use {
     crate::config::{ACTIVE_MS, TIMEOUT_MS},
@@ -14,7 +14,7 @@ pub struct Clocks {
 }
 
 impl Clocks {
-    /// Records a clock sample. `theirs` is the wallclock of a contact info that `node` pushed, up to 7.5 s old.
+    /// Records how far `node`'s clock is from `ours`. `theirs` comes from its contact info, which may be 7.5 s old.
     pub fn record(&mut self, now: MonoTime, ours: UnixMillis, node: Pubkey, theirs: UnixMillis) {
         if self.offsets.len() >= NODES_MAX && !self.offsets.contains_key(&node) {
             self.offsets.retain(|_, (at, _)| is_recent(now, *at));

@@ -18,9 +18,9 @@ use {
 #[derive(Default)]
 pub struct Crds {
     entries: BTreeMap<Label, Entry>,
-    /// The labels by arrival number, for finding the values that have not been pushed yet.
+    /// The labels of the CRDS values in insertion order, for finding those that have not been pushed to peers yet.
     arrivals: BTreeMap<u64, Label>,
-    /// The labels by hash prefix, for pull filters. The arrival number separates equal prefixes.
+    /// The labels by (hash prefix, insertion number), for finding the CRDS values that a pull request's mask selects.
     by_hash: BTreeMap<(u64, u64), Label>,
     contacts: BTreeSet<Pubkey>,
     /// The number of values of each origin.
@@ -170,7 +170,7 @@ impl Crds {
         self.purged.len()
     }
 
-    /// Returns the entries from arrival number `arrival` on, oldest first.
+    /// Returns the CRDS entries with an insertion number (agave's ordinal) of at least `arrival`, oldest first.
     pub fn since(&self, arrival: u64) -> impl Iterator<Item = &Entry> {
         self.arrivals.range(arrival..).filter_map(|(_, label)| self.entries.get(label))
     }
@@ -191,7 +191,7 @@ impl Crds {
         self.entries.values().map(|entry| entry.value.hash()).chain(self.purged.iter().map(|(hash, _)| hash))
     }
 
-    /// Adds a purged hash, and drops the oldest one if there are too many.
+    /// Remembers a dropped value's hash, so that our pulls do not fetch it again. Only the newest hashes are kept.
     pub fn remember_purged(&mut self, hash: Hash, now: UnixMillis) {
         if self.purged.len() >= PURGED_MAX {
             self.purged.pop_front();
@@ -226,7 +226,8 @@ impl Crds {
         self.remove_all(dead, now)
     }
 
-    /// Evicts origins down to `bounds`, by least stake and then longest silence. Returns the removed contacts.
+    /// Shrinks the CRDS table to `bounds` by evicting all values of the least staked nodes, the longest silent first.
+    /// Returns the nodes whose contact info was removed.
     pub fn trim(
         &mut self,
         bounds: Bounds,
@@ -292,7 +293,7 @@ fn labels_of(origin: &Pubkey) -> RangeInclusive<Label> {
     label(Kind::ContactInfo)..=label(Kind::RestartHeaviestFork)
 }
 
-/// The most purged hashes that are kept, which covers at least a minute of a busy cluster.
+/// The most hashes of dropped CRDS values kept for pull filters. A busy cluster needs at least a minute to fill them.
 const PURGED_MAX: usize = 65_536;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Keeps a small compressed tar archive from costing much memory or time.
+//! Limits against decompression bombs: small compressed tar archives that take much memory or time to unpack.
 
 use {
     std::{
@@ -26,7 +26,7 @@ pub struct HeaderLimitReader<R> {
 }
 
 impl HeaderLimit {
-    /// Opens an archive. The caller passes each of its members to [`Self::admit`] before it reads on.
+    /// Opens a tar archive with a limit on header sizes. Pass each member to [`Self::admit`] before reading further.
     pub fn open<R: Read>(source: R) -> (Archive<HeaderLimitReader<R>>, Self) {
         let bytes_left = Rc::new(Cell::new(HEADER_BYTES_MAX));
         (Archive::new(HeaderLimitReader { source, bytes_left: bytes_left.clone() }), Self { bytes_left })

@@ -1,4 +1,4 @@
-//! Reads the small files that an operator names. A wrong path may lead to a snapshot or to a device without an end.
+//! Reads small files, such as a configuration, with a size limit, because a wrong path may name a huge or endless file.
 
 use std::{
     fs::File,

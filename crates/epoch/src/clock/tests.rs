@@ -43,7 +43,7 @@ fn bounded_to(slot: Slot, votes: &[(u64, Slot, i64)]) -> i64 {
     estimate(slot, votes, true, &FeatureSet::default()).unwrap()
 }
 
-/// The cases follow agave's `test_calculate_stake_weighted_timestamp_uses_median`.
+/// The timestamp is a stake-weighted median, as in agave's `test_calculate_stake_weighted_timestamp_uses_median`.
 #[test]
 fn median_by_stake() {
     let big = 1_000_000;
@@ -73,7 +73,7 @@ fn old_votes_are_carried_forward_or_dropped() {
     assert_eq!(estimate(67, &[(1, 60, 100)], false, &features), Some(102));
 }
 
-/// The cases follow agave's `test_calculate_stake_weighted_timestamp_poh`. The 20 slots take 8 seconds.
+/// The clock is clamped to 6 to 20 s after 8 s of slots. See agave's `test_calculate_stake_weighted_timestamp_poh`.
 #[test]
 fn kept_near_the_pace_of_slots() {
     let at = |offset| bounded_to(20, &[(1, 20, START + offset)]);

@@ -32,7 +32,7 @@ fn redeem(stake: &Stake, vote: &VoteState, bps: u16, rewards: u64, points: u128)
         .map(|redeemed| (redeemed.staker_lamports, redeemed.voter_lamports, redeemed.stake.credits_observed))
 }
 
-/// The cases follow agave's `test_stake_state_calculate_rewards` in inflation_rewards/mod.rs.
+/// Stake rewards match the cases of agave's `test_stake_state_calculate_rewards` in inflation_rewards/mod.rs.
 #[test]
 fn agave_cases() {
     let mut history = StakeHistory::default();
@@ -61,7 +61,7 @@ fn agave_cases() {
     assert_eq!(redeem(&activated, &four, 0, 4, 4), Some((0, 0, 4)));
 }
 
-/// 10 million SOL vote for one epoch, as in agave's `test_stake_state_calculate_points_with_typical_values`.
+/// Checks an epoch's points for 10 million SOL, like agave's `test_stake_state_calculate_points_with_typical_values`.
 #[test]
 fn typical_points() {
     let history = StakeHistory::default();

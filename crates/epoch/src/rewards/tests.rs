@@ -183,7 +183,7 @@ fn collectors_are_checked_when_they_are_paid() {
     assert_eq!((payments.accounts.len(), payments.distributed_lamports, payments.burned_lamports), (1, 1_000, 0));
 }
 
-/// One vote account names another as its collector. Its commission is burned, whichever is processed first.
+/// If vote account A names vote account B as its collector, A's commission is burned, whichever is processed first.
 #[test]
 fn a_vote_account_collects_for_itself_only() {
     for (own, other) in [(1, 2), (2, 1)] {

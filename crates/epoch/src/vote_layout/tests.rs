@@ -216,7 +216,7 @@ fn a_damaged_v5_is_no_vote_account() {
     assert_eq!(VoteAccount::parse(&fourth).unwrap_err(), VoteAccountError::Uninitialized);
 }
 
-/// The locations follow SIMD-0674: a city in each hemisphere, and points just inside and outside the limits.
+/// A V5 vote account is valid only if its validator's location is near the earth's surface, as SIMD-0674 defines it.
 #[test]
 fn a_place_is_on_the_earth() {
     let is_place = |place: [i32; 3]| {

@@ -26,7 +26,7 @@ pub fn has_size_and_tag(data: &[u8]) -> bool {
     data.len() == BYTES && data.starts_with(&(VoteStateVersion::V5 as u32).to_le_bytes())
 }
 
-/// Parses the bytes after the tag. V5 stores only the latest vote, and its credits are lamports.
+/// Parses a V5 vote state after its version tag. V5 stores only the latest vote, and counts credits in lamports.
 pub fn parse(reader: &mut Reader<'_>) -> Result<VoteState, VoteLayoutError> {
     ensure(reader.remaining() == BYTES - 4, "another size than 951 bytes")?;
     let (node, authorized_withdrawer) = (reader.pubkey()?, reader.pubkey()?);
@@ -86,7 +86,7 @@ pub fn as_v4(state: &VoteState) -> VoteStateV4 {
     }
 }
 
-/// Reads a list of commissions with their first epochs, and returns the last one, which rewards use.
+/// Reads `count` commission rates, each with the epoch from which it applies. Returns the newest, in basis points.
 fn commission(reader: &mut Reader<'_>, count: u32) -> Result<u16, VoteLayoutError> {
     let epochs: Vec<Epoch> = list(reader, count, 4, 8, Reader::u64)?;
     let basis_points = list(reader, count, 4, 2, Reader::u16)?;
@@ -118,7 +118,7 @@ fn slot(reader: &mut Reader<'_>) -> Result<Option<Slot>, VoteLayoutError> {
     reader.u64().map(|slot| Some(slot).filter(|slot| *slot != Slot::MAX))
 }
 
-/// Returns whether each epoch's credits start at the previous total. One Alpenglow migration marker is allowed.
+/// Returns whether each epoch credits entry starts at the previous one's total. One entry may be `ALPENGLOW_MARKER`.
 fn follow_one_another(sums: &[EpochCredits]) -> bool {
     let is_mark = |sum: &EpochCredits| (sum.epoch, sum.credits, sum.previous) == ALPENGLOW_MARKER;
     let follows =
@@ -126,7 +126,8 @@ fn follow_one_another(sums: &[EpochCredits]) -> bool {
     sums.is_sorted_by(follows) && sums.iter().filter(|sum| is_mark(sum)).count() <= 1
 }
 
-/// Checks a location in metres from the earth's centre (SIMD-0674). The range check comes first to prevent overflow.
+/// Returns whether a point, as x, y and z in metres from the earth's centre, is near the earth's surface (SIMD-0674).
+/// Each coordinate's range is checked first, so that the sum of their squares cannot overflow.
 fn is_on_earth(place: [i32; 3]) -> bool {
     let square = |metres: i32| i64::from(metres) * i64::from(metres);
     let [x, y, z] = place.map(square);

@@ -101,7 +101,7 @@ fn what_cannot_be_used_is_named_with_the_line_that_fixes_it() {
     }
 }
 
-/// Files with usable and unusable CA certificates occur while a CA is being replaced, and in a system's bundle.
+/// A CA file loads even if one of its certificates is unusable, as happens in a CA rotation or a system's CA bundle.
 #[test]
 fn one_bad_authority_does_not_stand_in_the_way_of_a_good_one() {
     let (good, _) = Authority::create("new", 9).unwrap();

@@ -1,5 +1,5 @@
-//! Runs the whole client against simulated members, from a seed. gRPC, HTTP/2 and error classification are real, while
-//! the network and the clock are simulated. Each result is compared with what really happened in the store.
+//! Tests the etcd client against simulated etcd members with seeded random faults. gRPC and HTTP/2 are real, while the
+//! network and the clock are simulated. Each result that the client reports is compared with what etcd really did.
 
 mod cluster;
 mod distance;
@@ -87,7 +87,7 @@ impl World {
         Call { value, said, took, deadline }
     }
 
-    /// Writes a leased heartbeat on a separate task, concurrently with the votes.
+    /// Writes a key with an etcd lease, as a heartbeat does, on a task that runs in parallel with the other writes.
     fn beat(&self, value: u64, deadline: Duration) -> JoinHandle<Call> {
         let (client, value) = (self.client.clone(), format!("beat {value}").into_bytes());
         let put = Op::PutLeased { key: "alive".into(), value: value.clone() };
@@ -99,7 +99,7 @@ impl World {
         })
     }
 
-    /// Checks a call's result against the store and its duration against the deadline. Returns the kind of outcome.
+    /// Checks that a write ended in time and that its result matches what etcd really did. Returns the kind of result.
     fn judge(&self, call: &Call) -> Result<&'static str, String> {
         let truth = truth(&self.cluster);
         let written = truth.written.get(&call.value).map_or(&[][..], Vec::as_slice);
@@ -215,7 +215,7 @@ fn a_member_that_lies_is_found_out() {
     assert!(found.is_some_and(|wrong| wrong.contains("was said, and it was written at")));
 }
 
-/// An identity's owner writes in every slot. Any fault of one member may delay or fail at most one of those writes.
+/// When one of three etcd members fails in any way, at most one of the client's regular writes is slow or fails.
 #[test]
 fn one_bad_member_of_three_is_left_behind() {
     for (state, bad) in State::REAL.into_iter().flat_map(|state| (0..usize::from(MEMBERS)).map(move |bad| (state, bad)))

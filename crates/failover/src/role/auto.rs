@@ -1,5 +1,5 @@
-//! Runs automatic failover: sends the identity owner's heartbeat, publishes this machine's presence record, and
-//! promotes a standby when the policy says so.
+//! Runs automatic failover. The voting machine writes heartbeats to the vote store, every machine writes its status
+//! (presence record) there, and a standby takes over the identity when it judges that the voting machine has failed.
 
 use {
     super::{RoleCounter, RoleDriver, RoleIo},
@@ -32,7 +32,7 @@ pub struct AutoSetup {
 pub struct PromotionOutlook {
     /// The decision as text: "would promote …" or "would not promote: …".
     pub explained: String,
-    /// The number of automatic promotions left in the hourly budget.
+    /// The number of automatic takeovers that the hourly limit still allows.
     pub promotions_left: usize,
     /// The time for which the identity's owner had written nothing at the last read of the vote store.
     pub owner_silent_for: Option<Duration>,
@@ -49,7 +49,7 @@ pub struct Fitness {
     pub asks_for_handover: bool,
     /// This machine's flags for Jito tips as text. Both machines of a pair should have the same.
     pub tip_flags: String,
-    /// The round trip to the BAM node that this machine would use.
+    /// The round-trip time to the Jito BAM (Block Assembly Marketplace) node that this machine would use.
     pub bam_round_trip_us: Option<u64>,
     pub has_multicast_route: Option<bool>,
     pub problem_kinds: Vec<String>,
@@ -66,7 +66,7 @@ pub(super) struct AutoFailover {
     setup: Option<AutoSetup>,
     monitor: Option<Monitor>,
     hold: Option<HoldRecord>,
-    /// The time at which the state of `failover hold` was last current. A read sent earlier must not replace it.
+    /// The time at which `hold` (the `failover hold` setting) was read, so that an older read cannot overwrite it.
     hold_at: MonoTime,
     /// The latest read of the identity's owner and the machines' presence records, and when it was requested.
     pulse: Option<(MonoTime, PairActivity)>,
@@ -84,13 +84,15 @@ pub(super) struct AutoFailover {
     presence_as: Option<RoleState>,
 }
 
-/// The interval at which a machine writes its presence record. The record's lease outlasts two intervals.
+/// How often a machine writes its status to the vote store. The entry expires, but only after more than two intervals.
 const PRESENCE_EVERY: Duration = Duration::from_secs(1);
-/// The longest interval between presence records. A slow vote store stretches it, as queued calls distort latency.
+/// The longest interval between a machine's status writes to the vote store. The interval grows when the store is slow,
+/// because the writes would otherwise queue up and inflate the measured latency.
 const PRESENCE_EVERY_MAX: Duration = Duration::from_millis(2_500);
 /// How long a heartbeat of the identity's owner counts as recent. Twice the vote store's latency is added.
 const HEARTBEAT_FRESH: Duration = Duration::from_secs(2);
-/// The extra time that a standby's probe allows for an etcd election, as etcd's leader may die with the voting node.
+/// The extra time that a standby waits for etcd when it checks on the voting machine. If that machine has died and
+/// hosted etcd's leader, etcd must elect a new leader before it can answer.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
 
 impl AutoFailover {
@@ -98,7 +100,7 @@ impl AutoFailover {
         Self { setup, ..Self::default() }
     }
 
-    /// Notes that this node releases the identity with this text for the audit log.
+    /// Tells automatic failover that this node gave up the identity on purpose, unless `reason` names a failure.
     pub(super) fn note_release(&mut self, reason: &str) {
         if ReleaseCause::parse(reason) != ReleaseCause::Failure {
             self.notify_monitor(Monitor::note_handback);
@@ -133,7 +135,7 @@ impl RoleDriver {
         self.auto.beat.filter(|(at, _)| now.since(*at) < fresh_for).map(|(_, sign)| sign)
     }
 
-    /// Sets the problems that go into this machine's presence record.
+    /// Sets the problems and settings that this machine publishes to the other machines through the vote store.
     pub fn set_fitness(&mut self, fitness: Fitness) {
         self.auto.fitness = fitness;
     }
@@ -194,8 +196,8 @@ impl RoleDriver {
         Ok(())
     }
 
-    /// Sends the heartbeat, presence record or probe that is due, and promotes this node if it is time to. It must be
-    /// called often, and at `next_deadline`.
+    /// Makes the due vote store calls of automatic failover, such as heartbeats, and takes over the identity if the
+    /// voting machine has failed. It must be called often, and at `next_deadline`.
     pub fn poll_failover(&mut self, now: MonoTime, io: &mut impl RoleIo) -> Result<(), Failure> {
         let Some(setup) = &self.auto.setup else { return Ok(()) };
         let config = setup.config.clone();
@@ -256,7 +258,8 @@ impl RoleDriver {
         self.event(now, Event::Promote { reason, observed, candidate }, io)
     }
 
-    /// Sends a due heartbeat while this node owns the identity, even in a stalled chain. Standbys compare its tip slot.
+    /// Writes a heartbeat to the vote store if this node owns the identity and one is due. It does so even if the chain
+    /// has stalled, and includes the slot `tip`, so that standbys can tell whether only this node is behind.
     fn beat(&mut self, now: MonoTime, tip: Slot, io: &mut impl RoleIo) {
         let Some(claim) = self.claim.as_ref().filter(|claim| self.machine.term() == Some(claim.term)) else {
             self.auto.heart = None;
@@ -283,8 +286,8 @@ impl RoleDriver {
         self.machine.local_objection(candidate).or_else(|| self.lacks_key())
     }
 
-    /// Returns why this standby could not take the identity over. `by_hand` describes the node with the key that
-    /// `set-identity` would supply. It is ignored with `--failover auto`, where no operator supplies a key.
+    /// Returns why this standby could not take over the identity. For manual failover it checks `by_hand`, which
+    /// assumes that `set-identity` supplies the keypair. With `--failover auto` only keys already loaded count.
     pub fn takeover_objection(&self, by_hand: &Candidate, io: &impl RoleIo) -> Option<String> {
         if self.machine.term().is_some() {
             None
@@ -295,7 +298,7 @@ impl RoleDriver {
         }
     }
 
-    /// Returns an objection if the identity's key is missing, because no operator supplies it in an automatic failover.
+    /// Returns an error text if this machine lacks the identity's keypair, which it needs to take over automatically.
     fn lacks_key(&self) -> Option<String> {
         let identity = self.machine.identity()?;
         let message =
@@ -327,7 +330,7 @@ impl RoleDriver {
         })
     }
 
-    /// Returns the presence record that this machine would write now.
+    /// Returns this machine's current status, in the form that it publishes to other machines in the vote store.
     pub fn presence(&self, now: MonoTime, io: &impl RoleIo) -> PresenceRecord {
         let (host, version) =
             self.auto.setup.as_ref().map(|setup| (setup.host.clone(), setup.version.clone())).unwrap_or_default();
@@ -355,14 +358,15 @@ impl RoleDriver {
         }
     }
 
-    /// Returns whether this voting node is far behind a standby. It then asks for a handover, as 0.2.0 ignores lag.
+    /// Returns whether this node is the voting one and its tip is far behind a standby's. It then asks the standby to
+    /// take over, because a standby that runs Tandem 0.2.0 does not react to such a lag by itself.
     fn is_owner_far_behind(&self) -> bool {
         let far_ahead = self.chain.tip.saturating_add(2 * self.machine.caught_up_slots_max());
         let is_ahead = |machine: &PresenceRecord| machine.caught_up && machine.tip > far_ahead;
         self.machine.role() == RoleState::Active && self.pulse().is_some_and(|(_, it)| it.machines.iter().any(is_ahead))
     }
 
-    /// Returns whether replay is near the cluster's tip, and the root either advances or needs our votes.
+    /// Returns whether replay is near the cluster's tip, and the root is advancing or is stuck for lack of our votes.
     pub fn is_caught_up(&self) -> bool {
         let status = &self.chain;
         status.slots_behind <= self.machine.caught_up_slots_max() && (status.root_advancing || status.root_needs_us)

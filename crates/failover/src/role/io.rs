@@ -1,4 +1,4 @@
-//! Defines the role driver's I/O.
+//! The interface through which the role driver, which switches a node between voting and standby, acts on the node.
 
 use {
     super::AutoSetup,
@@ -17,9 +17,9 @@ use {
 /// The role driver's interface to the node or the simulator. An error ends the node.
 pub trait RoleIo {
     fn wall_clock(&self) -> UnixMillis;
-    /// Returns the slot of the block that the next one builds on.
+    /// Returns the slot of this node's tip, the block on which the next block would be built.
     fn tip(&self) -> Slot;
-    /// Returns whether this node could vote for its vote account, counting `with` as one of its keys.
+    /// Returns whether this node could vote for its vote account, assuming that it also had the keypair `with`.
     fn candidate(&self, with: Option<&Keypair>) -> Candidate;
     /// Converts a stored tower into the voter's type.
     fn adopted(&self, stored: &StoredTower) -> AdoptedTower;
@@ -42,7 +42,7 @@ pub trait RoleIo {
 
     /// Tells the other stages that the node's gossip identity has changed to `node`.
     fn set_gossip_identity(&mut self, node: Pubkey) -> Result<(), Failure>;
-    /// Announces this node in gossip as an instance that has just started.
+    /// Announces this node in gossip with a new start time, so that it counts as the identity's newest instance.
     fn announce(&mut self) -> Result<(), Failure>;
 
     /// Records the end of one phase of a takeover.

@@ -7,7 +7,7 @@ use {
 };
 
 impl RoleDriver {
-    /// Keeps the keypair of a `set-identity` request that was not refused at once.
+    /// Stores the keypair of a `set-identity` request, unless the request has already been answered.
     pub(super) fn keep_key(&mut self, request: RequestId, keypair: Keypair) {
         let identity = keypair.pubkey();
         if !self.unanswered.contains(&request) {
@@ -20,8 +20,8 @@ impl RoleDriver {
         }
     }
 
-    /// Restores the earlier identity key after a refused `set-identity`. The new key stays if the vote store did not
-    /// answer the claim of the identity, because that claim may have succeeded.
+    /// Puts the previous identity keypair back after a failed `set-identity`. If it failed because the vote store did
+    /// not answer, the new keypair stays, because the store may still have made this machine the identity's owner.
     pub(super) fn settle_key(&mut self, request: RequestId, refused: Option<RefusalKind>) {
         let Some((_, before)) = self.brought.take_if(|(brought_by, _)| *brought_by == request) else { return };
         if refused.is_some_and(|kind| kind != RefusalKind::Unresolved) {

@@ -88,8 +88,8 @@ impl StoreWorker {
         RoleEvent::StoreOpened { identity }
     }
 
-    /// Closes the vote store before another is opened, because a folder has one lock. It first releases the identity: a
-    /// claim may have succeeded too late to be used, and nobody else would give that back.
+    /// Closes the vote store, which frees its folder lock for the next identity's store. It first releases the old
+    /// identity, because a takeover that timed out may still have succeeded, and nothing else would undo it.
     fn leave_store(&mut self) {
         if let Err(error) = self.release("this machine turned to another identity".to_owned()) {
             tracing::warn!("leaving the store of another identity: {error}");
@@ -144,7 +144,7 @@ impl StoreWorker {
         }
     }
 
-    /// Performs `failover recover`, which ends the vote store's quarantine if this machine's observations allow it.
+    /// Performs `failover recover`, which makes this node trust the vote store again after a suspected loss of data.
     fn recovery_override(
         &mut self,
         recovery_override: &RecoveryOverride,

@@ -9,14 +9,14 @@ use {
     tandem_types::{Pubkey, Slot, Term},
 };
 
-/// Keeps agave's vote history or tower file current or absent. Calls block the only thread that records votes.
+/// Updates or deletes agave's vote history or tower file, so that it is never stale. Slow calls delay votes.
 pub trait VoteFiles: Send {
     /// Compares agave's vote file with a fresh read of the vote store, and removes the file if it is outdated.
     fn inspect(&mut self, store: &mut VoteStore, snapshot: &StoreSnapshot) -> FileFacts;
     /// Returns whether the ledger folder has agave's vote history or tower file for `identity`.
     fn exists(&self, identity: &Pubkey) -> bool;
-    /// Merges agave's vote file into the vote store after a claim of the identity, and removes it before the first
-    /// vote. Returns the store's content if it has changed. After an error the claim must not be used.
+    /// Merges agave's tower or vote history file into the vote store after a takeover, and deletes it before the first
+    /// vote. Returns the store's content if that has changed. After an error this node must not start voting.
     fn claimed(&mut self, store: &mut VoteStore, tip: Slot) -> Result<Option<StoreSnapshot>, String>;
     /// Notes that the vote store has recorded new votes of `identity`.
     fn voted(&mut self, identity: &Pubkey);
@@ -26,7 +26,7 @@ pub trait VoteFiles: Send {
     fn command(&mut self, store: &mut VoteStore, command: FileCommand) -> Box<dyn FnOnce() + Send>;
 }
 
-/// An operator's command on agave's vote history or tower file. Without an open vote store its reply is dropped.
+/// An operator's command to write or import agave's vote history or tower file. It needs an open vote store.
 pub enum FileCommand {
     /// Writes agave's vote history or tower file after `set-identity` to an unstaked key.
     Write(Reply<FileWriteReport>),

@@ -1,4 +1,4 @@
-//! Keeps leader slot claims until the block producer needs them, and collects unused ones for the vote store.
+//! Keeps claims, the vote store's permissions to lead one slot each, until a block uses them or they are given back.
 
 use {
     std::collections::{BTreeMap, BTreeSet},
@@ -8,9 +8,9 @@ use {
 
 #[derive(Default)]
 pub(super) struct Claims {
-    /// The leader slot claims that were made in advance.
+    /// The leader slots that are reserved in the vote store, and that the block producer has not asked for yet.
     reserved: BTreeMap<Slot, LeaderSlotClaim>,
-    /// The leader slots whose claims the block producer waits for.
+    /// The leader slots that the block producer wants to begin, and that the vote store has not reserved yet.
     wanted: BTreeSet<Slot>,
     /// Unused leader slot claims, which the next request gives back to the vote store.
     returned: Vec<LeaderSlotClaim>,
@@ -18,12 +18,12 @@ pub(super) struct Claims {
     submitted_max: Option<Slot>,
     /// The highest leader slot granted by the vote store since unused claims were last given back.
     claimed_max: Option<Slot>,
-    /// Whether the write in flight claims leader slots that the producer has since given up, so they are given back.
+    /// Whether the leader slots that the running vote store write reserves are no longer wanted, and must be released.
     is_write_stale: bool,
 }
 
 impl Claims {
-    /// Takes the claim of a leader slot. If it has not arrived, notes that the block producer waits for it.
+    /// Takes the vote store's permission to lead `slot`. If there is none yet, notes that the producer waits for it.
     pub fn take(&mut self, slot: Slot) -> Option<LeaderSlotClaim> {
         let claim = self.reserved.remove(&slot);
         if claim.is_none() {
@@ -32,7 +32,7 @@ impl Claims {
         claim
     }
 
-    /// Keeps only the leader slots that were not yet requested from the vote store, or that the producer waits for.
+    /// Removes from `slots` those already requested from the vote store, unless the block producer waits for them.
     pub fn keep_unclaimed(&mut self, slots: &mut Vec<Slot>) {
         slots.retain(|slot| Some(*slot) > self.submitted_max || self.wanted.contains(slot));
         self.submitted_max = self.submitted_max.max(slots.iter().max().copied());
@@ -56,7 +56,8 @@ impl Claims {
         self.claimed_max
     }
 
-    /// Returns the leader slots that the producer waits for, with their claim, or `None` if `requested` and refused.
+    /// Returns the answers for leader slots that the block producer waits for. A slot comes with its claim if the vote
+    /// store has reserved it, or with `None` if it is in `requested` and was refused.
     pub fn take_answers(&mut self, requested: &[Slot]) -> Vec<(Slot, Option<LeaderSlotClaim>)> {
         // A slot that the producer has asked for during a stale write is in the queue again.
         let requested = if std::mem::take(&mut self.is_write_stale) { &[] } else { requested };
@@ -65,7 +66,7 @@ impl Claims {
         settled.into_iter().map(|slot| (slot, self.reserved.remove(&slot))).collect()
     }
 
-    /// Queues `claims` and all advance claims for return to the vote store, and forgets the slots that are waited for.
+    /// Queues `claims` and all leader slots reserved ahead for release in the vote store, and cancels pending requests.
     pub fn return_all(&mut self, claims: Vec<LeaderSlotClaim>, is_writing: bool) {
         self.returned.extend(claims);
         self.wanted.clear();
@@ -85,5 +86,5 @@ impl Claims {
     }
 }
 
-/// The most leader slot claims to keep, which is three times the most that are ever made in advance.
+/// The most reserved leader slots to remember. Slots that pass without a block would otherwise pile up.
 const RESERVED_MAX: usize = 64;

@@ -17,7 +17,7 @@ pub enum MissedVote<'a> {
     NotOwner,
     /// The vote store has not recorded the vote.
     Refused(&'a RecordError),
-    /// The vote is recorded, but its key is missing or locked.
+    /// The vote is recorded in the vote store, but the authorized voter's key is missing or may no longer sign.
     NotSigned,
 }
 
@@ -27,7 +27,7 @@ pub trait VotingIo {
     fn now(&mut self) -> MonoTime;
     /// Hands a request to the store worker. Its result must come back as `VotingInput::Completed`.
     fn submit(&mut self, request: StoreRequest) -> Result<(), Failure>;
-    /// Returns the authorized voter for a Tower vote in `slot`, by the tip's view of the vote account.
+    /// Returns the authorized voter for a Tower vote in `slot`, according to the vote account in the tip's bank.
     fn authorized_voter(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<Pubkey>;
     /// Returns which key signs Alpenglow votes in `slot`.
     fn vote_signer(&mut self, vote_account: &Pubkey, slot: Slot) -> Option<VoteSigner>;
@@ -41,7 +41,7 @@ pub trait VotingIo {
     fn claimed(&mut self, claim: Claim) -> Result<(), Failure>;
     /// Sends an input to the voter. Each vote request with an id is answered exactly once.
     fn send_to_voter(&mut self, input: VoterInput) -> Result<(), Failure>;
-    /// Gives the block producer the leader slot claim that it has asked for, or tells it that there is none.
+    /// Tells the block producer whether the vote store has reserved the leader `slot` for it. `None` means no.
     fn answer_slot(&mut self, slot: Slot, claim: Option<LeaderSlotClaim>) -> Result<(), Failure>;
     /// Counts a write that the vote store has refused, for the metrics.
     fn refused(&mut self, error: &RecordError);

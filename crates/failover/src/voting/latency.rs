@@ -19,7 +19,7 @@ impl StoreLatency {
         self.0.push_back(write);
     }
 
-    /// Returns the slowest of the latest writes, which leader slot claims must allow for.
+    /// Returns the duration of the slowest recent vote store write. It sets how early leader slots are reserved.
     pub fn recent_max(&self) -> Duration {
         self.0.iter().max().copied().unwrap_or_default()
     }
@@ -32,5 +32,5 @@ impl StoreLatency {
     }
 }
 
-/// The number of write durations kept. With two writes in each slot, they cover four leader windows.
+/// The number of recent vote store writes whose durations are kept. At two writes per slot, they span 16 slots.
 const SAMPLES: usize = 32;

@@ -1,5 +1,5 @@
-//! Orders the requests for the vote store. Votes and leader slots are merged into one write and may overtake reads.
-//! Every other command keeps its position, because it changes what the writes behind it may do.
+//! Queues the requests for the vote store. Votes and leader slots are merged into one write, which may overtake reads.
+//! It never overtakes other commands, such as releasing the identity, because they change which writes are allowed.
 
 use {
     super::VoteTiming,
@@ -46,18 +46,18 @@ pub(super) struct Write {
 
 pub(super) enum NextRequest {
     Write(Write),
-    /// A Tower vote. It gets its own vote store write, as the voter decides the next vote only after the answer.
+    /// A Tower vote. It is written alone, because the next Tower vote is decided only after this one is recorded.
     TowerVote(QueuedTowerVote),
     Task(Task),
 }
 
 impl Queue {
-    /// Queues leader slots to be claimed.
+    /// Queues leader slots to be reserved for this machine in the vote store.
     pub fn push_slots(&mut self, slots: Vec<Slot>) {
         self.items.extend((!slots.is_empty()).then_some(Item::Slots(slots)));
     }
 
-    /// Queues the Alpenglow votes of one decision.
+    /// Queues the Alpenglow votes that Votor decided in one step, to be recorded in the vote store.
     pub fn push_votes(&mut self, votes: QueuedVotes) {
         self.items.push_back(Item::Votes(votes));
     }
@@ -91,7 +91,7 @@ impl Queue {
         }
     }
 
-    /// Takes the writes that come before the first command that is not a read.
+    /// Merges queued votes and leader slots into one vote store write. It skips reads, and stops at any other command.
     fn next_write(&mut self) -> Option<NextRequest> {
         let barrier = self.items.iter().position(|item| matches!(item, Item::Task(_)) && !item.is_read());
         let mut rest = self.items.split_off(barrier.unwrap_or(self.items.len()));

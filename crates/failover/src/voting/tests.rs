@@ -1,4 +1,4 @@
-//! The voting driver with a real store worker, which the test runs one request at a time.
+//! Tests how votes and leader slots are recorded before signing. Each test steps the vote store one request at a time.
 
 mod rig;
 

@@ -10,7 +10,7 @@ use {
     tandem_types::{MonoTime, Slot},
 };
 
-/// The data that all vote requests of one successful write share.
+/// The results of one successful vote store write, which apply to all Alpenglow votes that were batched into it.
 pub(super) struct CompletedWrite {
     pub hashed: HashedVotes,
     /// The highest slot in the vote history after the write.
@@ -51,7 +51,7 @@ impl<P: VotingIo> VotingDriver<P> {
         order.id.map_or(Ok(()), |id| self.io.send_to_voter(VoterInput::Answered { id, recorded: true }))
     }
 
-    /// Sends every vote that can be signed. Returns the reason if the one for slot `newest` cannot.
+    /// Signs and sends recorded Alpenglow votes. Returns a reason only if the vote in slot `newest` cannot be signed.
     fn sign_and_send(
         &mut self,
         proof: &RecordedVotes,
@@ -108,7 +108,7 @@ impl<P: VotingIo> VotingDriver<P> {
         }
     }
 
-    /// Answers a vote request that the vote store has refused. [`Self::report`] has been called for `error`.
+    /// Tells the voter that the vote store refused its votes. The caller must first pass `error` to [`Self::report`].
     pub(super) fn refuse_for(&mut self, id: Option<VoteRequestId>, error: &RecordError) -> Result<(), Failure> {
         // Without a permit the role driver already knows that the term has ended.
         if self.permit.is_some() {
@@ -117,14 +117,14 @@ impl<P: VotingIo> VotingDriver<P> {
         self.refuse(id, MissedVote::Refused(error))
     }
 
-    /// Answers a vote request that is not recorded. Nobody waits for a request without an id.
+    /// Tells the voter that its votes were not recorded. Does nothing if `id` is `None`, as resent votes need no reply.
     pub(super) fn refuse(&mut self, id: Option<VoteRequestId>, why: MissedVote<'_>) -> Result<(), Failure> {
         let Some(id) = id else { return Ok(()) };
         self.io.missed(why);
         self.io.send_to_voter(VoterInput::Answered { id, recorded: false })
     }
 
-    /// Tells the role driver whether a recorded vote has gone out. `unsigned` is the reason if it has not.
+    /// Tells the failover state machine whether a recorded vote was sent. If not, `unsigned` says why signing failed.
     fn report_outcome(&mut self, unsigned: Option<String>, is_new: bool) -> Result<(), Failure> {
         let Some(reason) = unsigned else { return self.io.send_to_role(RoleEvent::VoteReleased) };
         if is_new {

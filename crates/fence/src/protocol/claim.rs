@@ -1,4 +1,4 @@
-//! Defines the transactions that claim and release an identity.
+//! Defines the vote store transactions by which a process gains (claims) and releases the right to sign as an identity.
 
 use {
     super::{
@@ -16,13 +16,13 @@ use {
     tandem_types::{InstanceId, Slot, Term, UnixMillis},
 };
 
-/// The number of ownership terms in the audit log. Claims delete older ones, so that restarts do not fill the store.
+/// How many takeovers the audit log keeps. Every restart adds one, so older ones are deleted to bound its size.
 const LOG_TERMS_KEPT: u64 = 64;
 
-/// The inputs of a claim of the identity: the owner that was read, and a description of the claimant.
+/// The inputs for taking over an identity: its owner as last read from the vote store, and who is taking over.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClaimRequest {
-    /// The revision of the identity's `OwnerRecord` when it was read. The claim is for the term after that record's.
+    /// The revision at which the identity's `OwnerRecord` was read. The takeover fails if the record has changed since.
     pub owner_revision: Revision,
     pub term_seen: Term,
     pub previous_host: Option<String>,
@@ -38,7 +38,7 @@ pub struct ClaimRequest {
     pub claimed_at: UnixMillis,
     pub lease: Option<u64>,
     pub nonce: Nonce,
-    /// The changes that claiming the identity makes to the vote account's records, or `None` without a vote account.
+    /// The transfer of the vote account and its tower to the claimed identity, or `None` without a vote account.
     pub succession: Option<Succession>,
     pub options: ClaimOptions,
 }
@@ -50,7 +50,7 @@ pub struct ClaimOptions {
     pub machine: Option<String>,
     /// The reason for a planned handover, for [`OwnerRecord::handover`].
     pub handover: Option<String>,
-    /// If set, claiming the identity fails unless its current owner's heartbeat is still at this revision.
+    /// The revision of the current owner's last heartbeat. If set, the takeover fails when there is a newer heartbeat.
     pub last_heartbeat: Option<Revision>,
 }
 
@@ -61,7 +61,7 @@ pub enum ClaimOutcome {
     Refused(Box<StoreView>),
 }
 
-/// A successful claim of the identity: its fencing token, and the records that only the new owner can now change.
+/// The result of taking over an identity: a fencing token, and the stored tower, vote history and highest leader slot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GrantedClaim {
     pub held: Ownership,
@@ -75,8 +75,8 @@ pub struct ClaimedRecords {
     pub votes: Option<Versioned<HistoryHead>>,
     /// The tower in agave's etcd key, which includes any votes that an agave node has cast for the identity.
     pub agave_tower: Option<Versioned<Vec<u8>>>,
-    /// The whole Alpenglow vote history, which saves the new owner a round trip. It is `None` if the claim's own reply
-    /// was lost or the history is damaged; a separate read then gets it, or reports the damage.
+    /// The whole Alpenglow vote history, read in the takeover's transaction to save a round trip. It is `None` if that
+    /// transaction's reply was lost or the history is damaged, and the caller must then read it separately.
     pub history: Option<HistoryView>,
 }
 
@@ -183,7 +183,7 @@ impl Claim {
         (self.owner.clone(), self.log.clone())
     }
 
-    /// Returns the vote account's record as this claim writes it.
+    /// Returns the `AccountRecord` that this takeover writes, which assigns the vote account to the claimed identity.
     pub fn account(&self) -> Option<&AccountRecord> {
         self.account.as_ref()
     }
@@ -255,7 +255,7 @@ impl Operation for Claim {
     }
 }
 
-/// The transaction that releases the identity. The signing keys must be locked before it is sent.
+/// The transaction that gives up the identity. Signing must stop first, because another machine may then vote at once.
 #[derive(Clone, Debug)]
 pub struct Release {
     txn: Txn,
@@ -264,7 +264,7 @@ pub struct Release {
 }
 
 impl Release {
-    /// Builds the release of the identity from the records that claiming it wrote. `log` is the updated audit entry.
+    /// Builds the write that marks the identity's `owner` record as released, and stores `log` as its audit entry.
     pub fn new(keys: &Keys, fence: Fence, owner: &OwnerRecord, log: &LogRecord) -> Self {
         // The vote account is not compared, because a claim of it rewrites our owner record too. agave's instance key
         // is, or a late release would show the identity as free while an agave node votes.
@@ -283,7 +283,7 @@ impl Release {
         Self { txn, fence, shape: ReadLayout::of(keys) }
     }
 
-    /// Makes the release also give back the claimed leader slots above `highest_used`, if there are any.
+    /// Makes releasing the identity also free the reserved leader slots above `highest_used` for the next machine.
     pub fn giving_back(mut self, keys: &Keys, held: &Ownership, highest_used: Slot, nonce: Nonce) -> Self {
         if let Some(watermark) = held.watermark.filter(|watermark| *watermark > highest_used) {
             let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: Some(highest_used) };
@@ -323,12 +323,12 @@ impl Operation for Release {
     }
 }
 
-/// The write that completes the old owner's audit entry after a planned handover. It has no effect on who may sign.
+/// The write with which a machine that has handed over the identity adds the end of its ownership to the audit log.
 #[derive(Clone, Debug)]
 pub struct CompleteLog(Txn);
 
 impl CompleteLog {
-    /// Builds the write of an audit entry. It replaces only the entry that our own claim of the identity has made.
+    /// Builds the update of this process's audit log entry. It fails if the entry has changed since our takeover.
     pub fn new(keys: &Keys, fence: Fence, log: &LogRecord) -> Self {
         let key = keys.log(fence.term);
         let compares = vec![unchanged(key.clone(), fence.owner_revision)];

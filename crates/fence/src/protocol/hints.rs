@@ -1,4 +1,4 @@
-//! Defines the transactions on advisory records, none of which decides who may sign.
+//! Defines the vote store transactions that grant no right to sign: machine status, `failover hold`, notes and cleanup.
 
 use {
     super::{Fault, Operation, Quarantine, get, raw, record, unchanged},
@@ -11,14 +11,14 @@ use {
     tandem_types::{InstanceId, Term},
 };
 
-/// The records that a standby polls to judge whether the identity's owner is alive, read in one transaction.
+/// The owner, heartbeat and machine status that a standby reads from the vote store to see if the voting node is alive.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PairActivity {
     pub owner: Option<Versioned<OwnerRecord>>,
     pub beat: Option<Versioned<HeartbeatRecord>>,
     pub hold: Option<Versioned<HoldRecord>>,
     pub machines: Vec<PresenceRecord>,
-    /// The presence record of the process that owns the identity, matched by process as host names may be equal.
+    /// The status that the identity's owner has published. It is found by instance id, because host names may repeat.
     pub owner_presence: Option<PresenceRecord>,
     pub tower_revision: Revision,
     /// The revision of the last heartbeat of the identity's owner, even if its value cannot be decoded.
@@ -48,8 +48,8 @@ impl ReadActivity {
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] }, probed_term: None }
     }
 
-    /// Builds the read of [`Self::new`], plus the audit entry of `term` and the vote history. It writes this machine's
-    /// presence record too, so that an answer proves that the vote store commits writes.
+    /// Builds a standby's check on the voting machine: the reads of [`Self::new`], the audit entry of `term` and the
+    /// vote history's summary. It also writes `presence`, so that a reply proves that the vote store accepts writes.
     pub fn probe(keys: &Keys, instance: InstanceId, presence: &PresenceRecord, term: Term) -> Self {
         // The account's first chain has no suffix, and only a repeated restart has the shred version in it. The standby
         // does not know which of the three applies, so it reads all of them.
@@ -162,14 +162,14 @@ impl Operation for SetHold {
     }
 }
 
-/// The write of a machine's presence record. It needs no compare, because no other process writes that key.
+/// The write of a machine's status to the vote store. It is unconditional, because no other process writes that key.
 #[derive(Clone, Debug)]
 pub struct WritePresence {
     txn: Txn,
 }
 
 impl WritePresence {
-    /// Builds the leased write of the presence record of process `instance`.
+    /// Builds the write that publishes the status of process `instance`, under an etcd lease so that it expires.
     pub fn new(keys: &Keys, instance: InstanceId, presence: &PresenceRecord) -> Self {
         let put = Op::PutLeased { key: keys.machine(instance), value: presence.encode() };
         Self { txn: Txn { compares: vec![], then: vec![put], otherwise: vec![] } }
@@ -199,7 +199,7 @@ pub struct ReadNotes {
 }
 
 impl ReadNotes {
-    /// Builds the read of the identity's audit notes.
+    /// Builds the read of the identity's `NoteRecord`s, which log operator actions such as `failover hold`.
     pub fn new(keys: &Keys) -> Self {
         let then = vec![Op::GetPrefix { prefix: keys.notes(), limit: 2 * NOTES_KEPT as u32 }];
         Self { txn: Txn { compares: vec![], then, otherwise: vec![] } }
@@ -268,7 +268,7 @@ pub struct DeleteRehearsal {
 }
 
 impl DeleteRehearsal {
-    /// Builds the deletion of what process `instance` wrote for `failover rehearse`. Panics on any other `keys`.
+    /// Builds the deletion of the keys that `failover rehearse` wrote. Panics unless `keys` are a rehearsal's keys.
     pub fn new(keys: &Keys, instance: InstanceId, last_term: Term) -> Self {
         assert!(keys.is_rehearsal(), "only a rehearsal may be forgotten");
         let mut names =
@@ -295,8 +295,9 @@ impl Operation for DeleteRehearsal {
     }
 }
 
-/// The most presence records to read. A pair has two, and each restart leaves one behind until its lease ends.
+/// The most machine status entries to read. Two machines can have more, as each restart leaves one until it expires.
 const MACHINES_MAX: u32 = 32;
 const NOTES_KEPT: u64 = 64;
-/// The most audit entries to delete at once. etcd allows 128 operations, and claims delete the older entries.
+/// How many of a rehearsal's past audit log entries its cleanup deletes. The log keeps no more than this, and they fit
+/// into etcd's limit of 128 operations per transaction.
 const TERMS_FORGOTTEN_MAX: u64 = 64;

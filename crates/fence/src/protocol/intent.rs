@@ -1,4 +1,4 @@
-//! Defines the read of an identity's records, and the request that its owner release it. Neither decides who may sign.
+//! Defines the reads of an identity's vote store keys, and the write that asks the voting machine to hand it over.
 
 use {
     super::{Fault, Operation, Quarantine, ReadLayout, StoreView, get_all, unchanged, view_of},
@@ -9,7 +9,7 @@ use {
     },
 };
 
-/// The read of all records of an identity in one transaction.
+/// The transaction that reads an identity's owner, tower, highest leader slot and related keys from the vote store.
 #[derive(Clone, Debug)]
 pub struct ReadAll {
     txn: Txn,
@@ -17,7 +17,7 @@ pub struct ReadAll {
 }
 
 impl ReadAll {
-    /// Builds the read of all records that `keys` name.
+    /// Builds the read of the owner, tower and other vote store entries of the identity that `keys` belongs to.
     pub fn new(keys: &Keys) -> Self {
         Self { txn: Txn { compares: vec![], then: get_all(keys), otherwise: vec![] }, shape: ReadLayout::of(keys) }
     }
@@ -59,7 +59,7 @@ impl WriteIntent {
         Self::to(keys, keys, vec![unchanged(keys.owner(), owner_revision)], intent)
     }
 
-    /// Builds a request that the owner of the vote account's previous identity release it, under that identity's keys.
+    /// Builds a handover request to the machine that still votes under the vote account's previous validator identity.
     pub fn to_predecessor(keys: &Keys, owner_revision: Revision, predecessor: Revision, intent: IntentRecord) -> Self {
         let Some((_, before)) = keys.before() else { return Self::new(keys, owner_revision, intent) };
         let compares = vec![unchanged(keys.owner(), owner_revision), unchanged(before.owner(), predecessor)];

@@ -1,4 +1,4 @@
-//! Decodes the reads in a transaction's reply.
+//! Decodes the values that a vote store transaction has read.
 
 use {
     super::{Fault, Quarantine},

@@ -1,14 +1,14 @@
-//! Moves a vote account between identities. After `vote-update-validator` the recorded votes still bind the account, so
-//! a claim under the new identity takes over from the old one in a single transaction:
+//! Moves a vote account to a new validator identity. After `vote-update-validator` the old identity's lockouts still
+//! apply, so one vote store transaction stops the old identity and copies its tower:
 //!
 //! ```text
 //!   compare   owner, account == what was read;  of the old identity: owner, tower == what was read
 //!   write     owner, account, log;  tower := the old tower;  of the old identity: owner(moved to us), log
 //! ```
 //!
-//! Writing the old owner record fences that identity's leader slots and its machines of the first version, which ignore
-//! the account's record, and notifies its watch at once. Comparing and copying the tower keeps the account's latest
-//! tower under the key of its current identity at all times.
+//! Overwriting the old identity's owner record notifies its machine at once and stops it from reserving leader slots.
+//! It also stops Tandem's first version, which ignores the `account` key. The copy ensures that the vote account's
+//! latest tower is always stored under its current identity.
 //!
 //! If the old identity has moved to another vote account, its tower still has all its votes for ours. The claim then
 //! copies the tower and leaves that owner alone.
@@ -27,7 +27,7 @@ use {
     tandem_types::{Pubkey, Slot, Term},
 };
 
-/// The records of the other identity that last claimed the vote account.
+/// The owner, tower and heartbeat that the vote store has for the vote account's previous validator identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Predecessor {
     pub identity: Pubkey,
@@ -40,7 +40,7 @@ pub struct Predecessor {
     pub beat: Revision,
 }
 
-/// Returns the reads of the vote account's previous identity, which [`Predecessor::read`] decodes.
+/// Returns the operations that read the keys of a vote account's previous identity, for [`Predecessor::read`].
 pub(super) fn reads(before: &Keys) -> Vec<Op> {
     let mut reads = vec![get(before.owner()), get(before.tower()), get(before.alive())];
     if let Some(agave) = before.agave() {
@@ -64,7 +64,7 @@ impl Predecessor {
         Ok(Self { identity, owner, tower, agave, elsewhere, beat })
     }
 
-    /// Returns the previous identity's owner record, unless it now votes for another account.
+    /// Returns the owner of the vote account's previous identity, unless that identity now uses another vote account.
     pub fn predecessor(&self) -> Option<&OwnerRecord> {
         self.owner.as_ref().map(|owner| &owner.value).filter(|_| !self.elsewhere)
     }
@@ -109,16 +109,16 @@ impl Predecessor {
     }
 }
 
-/// The part of a claim that assigns the vote account and its tower to the claiming identity.
+/// The part of a takeover's vote store transaction that assigns the vote account and its tower to our identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Succession {
     pub identity: Pubkey,
     account: Revision,
-    /// The highest term of ownership in any record that was read. The identity is claimed for a higher one.
+    /// The highest term (takeover number) stored for the vote account or its identities. The new term must exceed it.
     pub(super) term_seen: Term,
     tower: TowerOrigin,
     before: Option<Predecessor>,
-    /// The new value of [`AccountRecord::forks`].
+    /// The hard fork slots for which the vote account has a vote history, to be stored in [`AccountRecord::forks`].
     forks: Vec<Option<Slot>>,
     chains: Vec<ChainRecord>,
     seals: bool,
@@ -126,19 +126,19 @@ pub struct Succession {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum TowerOrigin {
-    /// The tower stored for the claiming identity stays, whoever signed it.
+    /// The takeover keeps the tower that is stored under our identity. An earlier identity may have signed it.
     Own { signed_by: Option<Pubkey> },
-    /// Another identity's tower replaces the one stored for the claiming identity.
+    /// The takeover copies the tower of the vote account's previous identity over the one stored under our identity.
     Other { tower: Vec<u8>, signed_by: Pubkey, replaces: Revision },
 }
 
 impl Succession {
-    /// Creates a succession that keeps the tower stored for `identity`. Its signer may be an earlier identity.
+    /// Assigns the vote account to `identity` and keeps its stored tower, which an earlier identity may have signed.
     pub fn own(view: &StoreView, identity: Pubkey, signed_by: Option<Pubkey>) -> Self {
         Self::new(view, identity, TowerOrigin::Own { signed_by })
     }
 
-    /// Creates a succession in which `identity` inherits the vote account's `tower` from another identity.
+    /// Assigns the vote account to `identity`, and copies the `tower` of the account's previous identity to it.
     pub fn inherits(view: &StoreView, identity: Pubkey, tower: Vec<u8>, signed_by: Pubkey) -> Self {
         let replaces = revision_of(view.tower.as_ref());
         Self::new(view, identity, TowerOrigin::Other { tower, signed_by, replaces })
@@ -155,7 +155,8 @@ impl Succession {
         Self { identity, account, term_seen, tower, before: view.before.clone(), forks, chains, seals: false }
     }
 
-    /// Makes this claim mark the vote account's votes as exported for good. Any other claim clears that mark.
+    /// Makes this transaction seal the vote store, which forbids voting from it because its votes were exported to
+    /// another validator. A later claim of the identity without this call lifts the seal.
     pub fn sealing(self) -> Self {
         Self { seals: true, ..self }
     }
@@ -177,7 +178,8 @@ impl Succession {
         compares
     }
 
-    /// Returns the writes that assign the vote account. They must precede the claim's read of an inherited tower.
+    /// Returns the writes that assign the vote account and its tower to the new identity. They must come before the
+    /// transaction's read of the tower, so that this read returns the copied tower.
     pub(super) fn writes(&self, keys: &Keys, owner: &OwnerRecord, log: &LogRecord) -> Vec<Op> {
         let Some((_, account)) = keys.account() else { return Vec::new() };
         let mut writes = vec![Op::Put { key: account, value: self.record(owner).encode() }];

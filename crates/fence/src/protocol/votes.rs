@@ -1,11 +1,12 @@
-//! Defines the transactions on the Alpenglow vote history, which the owner reads once and then writes alone.
+//! Defines the vote store transactions that read and write the Alpenglow vote history. It has a summary (`head`) and
+//! one key per leader window. `== my claim` means that no other process has taken the identity since we did.
 //!
 //! ```text
 //!   read     owner, account == my claim                       read head, windows
 //!   record   owner, account == my claim, head == mine         head, changed windows;  delete closed windows
 //! ```
 //!
-//! No earlier owner can write after a claim, so one fenced read returns the complete history.
+//! No earlier owner of the identity can write after our takeover, so reading the history once is enough.
 
 use {
     super::{
@@ -63,7 +64,7 @@ impl InspectHistory {
     }
 }
 
-/// Returns the read of all leader windows' votes. It asks for one more than `WINDOWS_MAX`, to detect an excess.
+/// Returns the read of the vote history's keys, one per leader window. It asks for `WINDOWS_MAX + 1`, to see an excess.
 pub(super) fn all_windows(keys: &Keys) -> Op {
     Op::GetPrefix { prefix: keys.vote_windows(), limit: WINDOWS_MAX as u32 + 1 }
 }
@@ -125,7 +126,7 @@ impl Operation for InspectHistory {
     }
 }
 
-/// The transaction that records Alpenglow votes. Its output is the revision that the next one must still find.
+/// The transaction that records Alpenglow votes. It returns the history's new revision, which the next write requires.
 #[derive(Clone, Debug)]
 pub struct RecordVotes {
     txn: Txn,
@@ -136,8 +137,8 @@ pub struct RecordVotes {
 }
 
 impl RecordVotes {
-    /// Builds the write of Alpenglow votes. `before` is the revision of the `HistoryHead`, or 0 at first. `changed` has
-    /// all votes of each leader window to write, and `closed` the leader windows to delete.
+    /// Builds the write of Alpenglow votes. `before` is the stored `HistoryHead`'s revision, or 0 if there is none.
+    /// `changed` has all votes of each leader window to write, and `closed` the leader windows to delete.
     pub fn new<'a>(
         keys: &Keys,
         fence: Fence,
@@ -154,7 +155,8 @@ impl RecordVotes {
         Self { txn: Txn { compares, then, otherwise: get_all(keys) }, shape: ReadLayout::of(keys), fence, before, head }
     }
 
-    /// Adds a leader slot claim to this atomic write. After a lost reply, the `HistoryHead`'s nonce then proves both.
+    /// Reserves a leader slot in the same transaction as the votes. The transaction is atomic, so if its reply is lost,
+    /// finding our nonce in the stored `HistoryHead` proves that the slot was reserved too.
     pub fn with_claim(mut self, claim: &ClaimLeaderSlot) -> Self {
         let Txn { compares, then, .. } = claim.txn();
         let missing: Vec<_> = compares.iter().filter(|compare| !self.txn.compares.contains(compare)).cloned().collect();
@@ -223,7 +225,7 @@ impl Operation for ReadHistoryHead {
     }
 }
 
-/// The recovery transaction that replaces the `HistoryHead`, to forbid votes in slots whose records may be lost.
+/// The recovery transaction that forbids new Alpenglow votes in slots whose earlier votes the store may have lost.
 #[derive(Clone, Debug)]
 pub struct CloseSlots {
     txn: Txn,
@@ -231,7 +233,7 @@ pub struct CloseSlots {
 }
 
 impl CloseSlots {
-    /// Builds the write of a `HistoryHead`. It fails if the old one or an owner record has left its given revision.
+    /// Builds the write of `head`. It fails unless the stored head and the keys in `owners` have the given revisions.
     pub fn new(
         keys: &Keys,
         owners: impl Iterator<Item = (String, Revision)>,
@@ -246,7 +248,7 @@ impl CloseSlots {
 }
 
 impl Operation for CloseSlots {
-    /// Whether votes in the lost slots are now forbidden. It is false if another process wrote since they were read.
+    /// Whether the new `HistoryHead` was written. False if the vote history or the identity's owner changed meanwhile.
     type Output = bool;
 
     fn txn(&self) -> &Txn {
@@ -264,6 +266,6 @@ impl Operation for CloseSlots {
     }
 }
 
-/// The most leader windows in a vote history, which all fit into one etcd reply. agave accepts certificates up to
-/// 30,000 slots past its root (agave-bls-sigverify 4.4.0: bls_sigverifier.rs), so a longer stall never ends by itself.
+/// The most leader windows in a stored vote history (30,000 slots), which still fit into one etcd reply. More are not
+/// needed, because agave rejects certificates further past its root (agave-bls-sigverify 4.4.0: bls_sigverifier.rs).
 pub const WINDOWS_MAX: usize = 7_500;

@@ -14,7 +14,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The fenced write of a tower. Its output is the revision that the next such write must compare.
+/// The write that stores a tower if this process still owns the identity. It returns the stored tower's new revision.
 #[derive(Clone, Debug)]
 pub struct RecordTowerVote {
     txn: Txn,
@@ -69,7 +69,7 @@ impl Operation for RecordTowerVote {
     }
 }
 
-/// The write that raises the highest claimed leader slot. Its output is the revision that the next one must find.
+/// The write that reserves a leader slot by raising the stored highest leader slot. It returns that key's new revision.
 #[derive(Clone, Debug)]
 pub struct ClaimLeaderSlot {
     txn: Txn,
@@ -80,7 +80,7 @@ pub struct ClaimLeaderSlot {
 }
 
 impl ClaimLeaderSlot {
-    /// Builds the claim of a leader slot. For a slot that was given back, the highest claimed slot stays as it is.
+    /// Builds the write that reserves the leader `slot` for this machine. It never lowers the stored highest slot.
     pub fn new(keys: &Keys, held: &Ownership, slot: Slot, nonce: Nonce) -> Self {
         let watermark = slot.max(held.watermark.unwrap_or(0));
         let window = WindowRecord { term: held.fence.term, watermark, nonce, given_back_above: None };
@@ -130,8 +130,8 @@ impl Operation for ClaimLeaderSlot {
     }
 }
 
-/// The leased write of the identity owner's heartbeat, for standbys with automatic failover. It never decides who may
-/// sign, but it compares the fence, so the owner learns early of a takeover.
+/// The write of the voting machine's heartbeat, which shows standbys that it is alive. The write fails once another
+/// machine owns the identity, so the sender also learns of a takeover early.
 #[derive(Clone, Debug)]
 pub struct WriteHeartbeat {
     txn: Txn,
@@ -140,7 +140,7 @@ pub struct WriteHeartbeat {
 }
 
 impl WriteHeartbeat {
-    /// Builds the write of a heartbeat. Its number changes each time, so that a watch sees it.
+    /// Builds the write of a heartbeat. Each one has a new sequence number, so that watching standbys see a change.
     pub fn new(keys: &Keys, fence: Fence, heartbeat: &HeartbeatRecord) -> Self {
         let value = heartbeat.encode();
         let txn = Txn {

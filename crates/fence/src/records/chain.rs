@@ -1,4 +1,4 @@
-//! Describes the chains for which a vote account has a vote history. Each hard fork starts a new chain.
+//! Tells apart a vote account's vote histories. Each hard fork starts a new chain, whose votes are stored separately.
 
 use {
     serde::{Deserialize, Serialize},
@@ -11,30 +11,30 @@ use {
 pub struct ChainRecord {
     /// The slot of the chain's last hard fork.
     pub fork: Option<Slot>,
-    /// The shred version of this chain's votes. It is unknown once an older Tandem version has claimed the identity.
+    /// The shred version of this chain's votes. `None` after a takeover by an older Tandem, which does not track it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shred_version: Option<u16>,
-    /// Whether the identity was last claimed on this chain, counting only claims that named their chain.
+    /// Whether the identity was last taken over on this hard fork. Takeovers that specified no hard fork do not count.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_current: bool,
-    /// Whether no validator has claimed the identity on this chain, so that any votes for it were imported.
+    /// Whether no node has taken over the identity on this hard fork, so that its stored votes all come from imports.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_import_only: bool,
-    /// Whether this chain's vote history has imported votes that named no chain, and so may belong to another.
+    /// Whether votes were imported into this history without naming their hard fork, so they may be from another one.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_unconfirmed: bool,
 }
 
-/// The part of the store's keys that tells chains apart. The default is the first chain, whose keys have no suffix.
+/// The key suffix that separates the vote store's data by hard fork. The default, for the first history, is no suffix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ChainKey {
     pub fork: Option<Slot>,
-    /// The shred version, which is in the key only for the second and later chains at one hard fork slot.
+    /// The shred version, which is in the key only if the cluster was already restarted at the same hard fork slot.
     pub shred_version: Option<u16>,
 }
 
 impl ChainKey {
-    /// Returns the key of `chains[index]`. Entries are only ever appended, so a chain keeps its key.
+    /// Returns the vote store key suffix of `chains[index]`. It never changes, because `chains` is append-only.
     pub fn of(chains: &[ChainRecord], index: usize) -> Self {
         let Some(chain) = chains.get(index).filter(|_| index > 0) else { return Self::default() };
         let is_repeated = chains[..index].iter().any(|earlier| earlier.fork == chain.fork);

@@ -89,5 +89,6 @@ fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Inputs with these texts are skipped: methods that open a file or resolve a host, and an escape to spell them.
+/// Fuzz inputs that contain one of these strings are skipped, because these admin methods would open files or resolve
+/// host names. `\u00` is listed because JSON escapes could spell the same method names.
 const SKIPPED: [&str; 5] = ["\"setIdentity\"", "\"addAuthorizedVoter\"", "Overrides", "ReceiverAddress", "\\u00"];

@@ -1,4 +1,4 @@
-//! The protobuf responses of the block engine and of BAM, with the URLs and transactions in them, and BAM's registry.
+//! Fuzzes the parsing of responses from Jito's block engine, from BAM nodes, and from the registry of BAM nodes.
 
 use {
     super::entries::check_transaction,
@@ -66,7 +66,7 @@ fn check_packet(packet: &Packet) {
     wincode::deserialize_exact(&packet.data).iter().for_each(check_transaction);
 }
 
-/// Asserts that the URL that the node shows to the operator is valid and means the same engine.
+/// Asserts that a block engine URL that was parsed and printed can be parsed again, and then prints the same.
 fn check_url(endpoint: &Endpoint) {
     let shown = |text: &str| text.parse::<EngineUrl>().map(|url| url.to_string());
     if let Ok(url) = shown(&endpoint.url) {

@@ -1,4 +1,4 @@
-//! Block components: entry batches with their transactions, and the header, footer and UpdateParent markers.
+//! Fuzzes the decoding of block components: entry batches, and the header, footer and UpdateParent markers.
 
 use {
     crate::{
@@ -13,7 +13,7 @@ use {
     tandem_wire::vote_tx::ParsedVote,
 };
 
-/// The fuzz target for entries. Its heap limit allows the decoder to reserve a whole block for announced transactions.
+/// The fuzz target for entries. Its heap limit is high, as a false count can make the decoder preallocate a full block.
 pub static TARGET: Target = Target { name: "entries", check, seeds, heap_bytes_max: 56 << 20 };
 
 fn check(input: &[u8]) -> bool {
@@ -60,7 +60,7 @@ fn tick() -> Vec<u8> {
     encode_entries(&[Entry { num_hashes: 1, ..Entry::default() }]).unwrap()
 }
 
-/// Returns one component of each size from agave's blocks, and an UpdateParent marker.
+/// Returns seed inputs: one block component per distinct size in recorded agave blocks, and an UpdateParent marker.
 fn seeds() -> Vec<Vec<u8>> {
     let blocks =
         zstd::decode_all(&repository_file("crates/block-processor/testdata/alpenglow/blocks.bin.zst")[..]).unwrap();

@@ -1,4 +1,4 @@
-//! Gossip packets with their CRDS values, and the IP echo messages of the same port.
+//! Fuzzes the parsing of gossip packets with their CRDS values, and of the IP echo messages on the gossip port.
 
 use {
     crate::{
@@ -16,7 +16,7 @@ use {
     },
 };
 
-/// The fuzz target for gossip. Its heap limit lets the SDK reserve 65,535 elements per list of a vote transaction.
+/// The fuzz target for gossip. Its heap limit allows for the SDK preallocating 65,535 items per list in a transaction.
 pub static TARGET: Target = Target { name: "gossip", check, seeds, heap_bytes_max: 8 << 20 };
 
 fn check(input: &[u8]) -> bool {

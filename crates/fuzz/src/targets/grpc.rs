@@ -1,4 +1,4 @@
-//! The requests of gRPC subscribers, and the configuration file of Yellowstone's plugin.
+//! Fuzzes the parsing of Yellowstone gRPC subscription requests and of the Yellowstone plugin's configuration file.
 
 use {
     crate::{Target, fixtures::pubkey},
@@ -14,7 +14,7 @@ use {
 
 pub static TARGET: Target = Target { name: "grpc", check, seeds, heap_bytes_max: 64 << 20 };
 
-/// Asserts that a refused subscription gets a short `INVALID_ARGUMENT`, and that adding limits never admits more.
+/// Asserts that a bad subscription gets a short `INVALID_ARGUMENT` error, and is still refused with filter limits set.
 fn check(input: &[u8]) -> bool {
     let is_config = str::from_utf8(input).is_ok_and(|text| PluginConfig::parse(text).is_ok());
     let Ok(request) = SubscribeRequest::decode(input) else { return is_config };

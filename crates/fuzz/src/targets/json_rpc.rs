@@ -1,4 +1,4 @@
-//! JSON-RPC over HTTP and WebSocket, on a real server over a short chain.
+//! Fuzzes JSON-RPC over HTTP and WebSocket, against a real server that serves a short test blockchain.
 //!
 //! An input that begins with a capital letter is sent as raw HTTP. Any other input is the body of a request.
 

@@ -1,6 +1,6 @@
-//! The TPU's QUIC streams on a real server, the transactions in them, and the certificates of QUIC peers.
+//! Fuzzes a real TPU QUIC server with streams of transactions, and the parsing of QUIC peers' certificates.
 //!
-//! An input is a list of writes. Each has an action, a 16-bit length, and that many bytes.
+//! An input is a list of stream writes. Each consists of an action byte, a 16-bit length, and that many bytes.
 
 use {
     super::entries::check_transaction,
@@ -42,7 +42,7 @@ fn check(mut input: &[u8]) -> bool {
 }
 
 impl Tpu {
-    /// Asserts that a finished stream arrives whole, or closes the connection if it is empty or too long.
+    /// Sends a fuzzed QUIC stream. Once finished it must arrive whole, or close the connection if empty or too long.
     async fn send_stream(&mut self, input: &mut &[u8]) -> bool {
         let connection = match self.connection.take() {
             Some(connection) => connection,
@@ -130,7 +130,7 @@ fn client_config() -> ClientConfig {
     config
 }
 
-/// Accepts any certificate, because the only server is in this process.
+/// A TLS verifier that accepts any server certificate, because the fuzz client only connects to its own process.
 #[derive(Debug)]
 struct AnyServer;
 

@@ -1,4 +1,4 @@
-//! Repair requests and responses, with the Merkle proofs of repair by block id.
+//! Fuzzes the parsing of repair requests and responses, and the Merkle proofs in responses to repair by block id.
 
 use {
     crate::{
@@ -22,7 +22,7 @@ fn check(input: &[u8]) -> bool {
         | round_trip(input, BlockIdResponse::decode, BlockIdResponse::encode).inspect(check_proof).is_some()
 }
 
-/// Asserts that a proof is accepted only for what the block really contains.
+/// Asserts that a repair response's Merkle proof verifies only for the block's real parent, FEC set count or roots.
 fn check_proof(response: &BlockIdResponse) {
     let block = block();
     match response {

@@ -1,4 +1,4 @@
-//! Shreds, and FEC sets in which the leader has signed one arbitrary shred.
+//! Fuzzes shred parsing, and the recovery of an FEC set into which a malicious leader has put one arbitrary shred.
 //!
 //! An input has a 64-bit mask of the shreds that arrive, the position of the arbitrary shred, and that shred.
 
@@ -38,7 +38,7 @@ fn check(mut input: &[u8]) -> bool {
         & (arrived.count_ones() < 31 || check_recovery(&set_with(usize::from(position % 64), input), arrived))
 }
 
-/// Asserts that recovery fails, or returns valid shreds that the leader really made.
+/// Asserts that erasure recovery from the shreds in the bit mask `arrived` fails, or yields only valid shreds of `set`.
 fn check_recovery(set: &[Vec<u8>], arrived: u64) -> bool {
     let present = (0..64).filter(|index| arrived >> index & 1 == 1);
     let present = Vec::from_iter(present.filter_map(|index| Shred::parse_slice(&set[index]).ok()));

@@ -1,6 +1,6 @@
-//! Snapshot members, from the tar header to the restored bank.
+//! Fuzzes snapshot loading, from unpacking the tar archive to restoring the bank.
 //!
-//! The first two bytes of an input choose a valid snapshot and one of its members. The rest replaces that member.
+//! The first two bytes of an input choose a valid snapshot and one file in it. The rest replaces that file.
 
 use {
     crate::{
@@ -27,7 +27,7 @@ struct Archive {
     path: PathBuf,
     genesis: Genesis,
     members: Vec<Member>,
-    /// The slot, bank hash and capitalization of the first bank that was loaded, which comes from a seed.
+    /// The slot, bank hash and capitalization of the intact snapshot. A mutated one that loads must have the same.
     expected: OnceLock<(Slot, Hash, u64)>,
 }
 
@@ -38,7 +38,7 @@ struct Member {
     frame: Vec<u8>,
 }
 
-/// Our own small snapshot, which loads quickly, and one that agave wrote.
+/// The two valid snapshots that the fuzzer mutates: a small one from Tandem, which loads quickly, and one from agave.
 static ARCHIVES: LazyLock<[Archive; 2]> = LazyLock::new(|| {
     let (folder, testdata) = (tempfile::tempdir().unwrap(), repository_path("crates/snapshot/testdata"));
     let snapshot = Snapshot { root: RootView::of(&CHAIN.root), base: None, compression: Compression::Zstd };
@@ -79,7 +79,7 @@ fn compress(bytes: &[u8]) -> Vec<u8> {
     zstd::bulk::compress(bytes, 1).unwrap()
 }
 
-/// Returns the version, the status cache, the bank's fields and an account file of each snapshot.
+/// Returns seed inputs from each test snapshot: its version file, status cache, bank fields and one account file.
 fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (flags, archive) in [0, FROM_AGAVE].into_iter().zip(&*ARCHIVES) {

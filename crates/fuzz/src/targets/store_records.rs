@@ -1,4 +1,4 @@
-//! The vote store's JSON records, and the file that holds them on a node without etcd.
+//! Fuzzes the parsing of the vote store's JSON records, and of the file that holds them on a node without etcd.
 
 use {
     crate::{
@@ -41,7 +41,7 @@ fn check_record<R: Record + PartialEq + Debug>(input: &[u8]) -> bool {
     round_trip(input, R::decode, R::encode).is_some()
 }
 
-/// Reads the input as the store's file, with a valid checksum appended.
+/// Parses the fuzz input as the vote store's local file, after appending the checksum that the parser requires.
 fn check_file(content: &[u8]) -> bool {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join(FILE), [content, &Sha256::digest(content)].concat()).unwrap();

@@ -1,4 +1,4 @@
-//! Compares the Turbine tree with a weighted shuffle that searches a plain list.
+//! Fuzzes the Turbine tree by comparing it with a simple reference implementation of the stake-weighted shuffle.
 //!
 //! An input has a header (see `check`) and then groups of nodes, each with a count and a stake.
 
@@ -43,7 +43,7 @@ fn check(mut input: &[u8]) -> bool {
     true
 }
 
-/// Decodes Turbine nodes from a fuzz input. Their stakes add up to at most `u64::MAX`, as all lamports do.
+/// Decodes Turbine nodes from a fuzz input. Their total stake is kept within a `u64`, as in a real cluster.
 fn read_nodes(input: &[u8]) -> Vec<Node> {
     let groups = input.as_chunks::<9>().0.iter();
     let stakes = groups.flat_map(|[count, stake @ ..]| iter::repeat_n(u64::from_le_bytes(*stake), (*count).into()));
@@ -78,14 +78,14 @@ fn shuffle(nodes: &[Node], leader: &Node, cipher: Cipher, seed: [u8; 32]) -> imp
     })
 }
 
-/// Samples a number below `end` with the rejection rule that the protocol fixes.
+/// Draws a random number below `end`, by the same rejection sampling that all nodes must use for the Turbine shuffle.
 fn below(rng: &mut dyn RngCore, end: u64) -> u64 {
     let mut products = iter::repeat_with(|| u128::from(rng.next_u64()) * u128::from(end));
     (products.find(|product| (*product as u64) < end << end.leading_zeros()).unwrap() >> 64) as u64
 }
 
-/// Returns the place of a node's parent. The root is followed by neighborhoods of `fanout` nodes, and a node has the
-/// same offset in its neighborhood as its parent.
+/// Returns the index of the Turbine parent of the node at index `place` in the shuffled list. After the root, the list
+/// has groups of `fanout` nodes, and a node has the same offset in its group as its parent has in its own.
 fn parent(place: usize, fanout: usize) -> usize {
     let (neighborhood, offset) = ((place - 1) / fanout, (place - 1) % fanout);
     neighborhood.checked_sub(1).map_or(0, |later| 1 + later / fanout * fanout + offset)

@@ -1,4 +1,4 @@
-//! Vote history files and tower files. Each input is read as it is, and again with a valid signature.
+//! Fuzzes the parsing of vote history and tower files. Each input is read as it is, and again with a valid signature.
 
 use {
     crate::{

@@ -1,4 +1,4 @@
-//! Alpenglow votes and certificates, with their signer bitmaps.
+//! Fuzzes the decoding of Alpenglow votes and certificates, including the certificates' signer bitmaps.
 
 use {
     crate::{
@@ -20,7 +20,7 @@ fn check(input: &[u8]) -> bool {
     message.is_some()
 }
 
-/// Asserts that a bitmap names only validators of the epoch, and none of them twice.
+/// Asserts that a certificate's decoded signers all have a rank below `validators`, and that none appears twice.
 fn check_signers(certificate: &Certificate, validators: usize) {
     let (vote, fallback) = certificate.proves.votes();
     let Ok(signers) = certificate.votes().signers((vote, fallback), validators) else { return };

@@ -45,7 +45,7 @@ pub enum State {
     /// The member crashes before it commits a transaction.
     DiesBefore,
     DiesAfter,
-    /// The member commits, and then reports that it has no leader. No real etcd does, and the test must catch it.
+    /// The member commits a write but answers "no leader". Real etcd never does, so this checks that the test can fail.
     Lies,
 }
 
@@ -87,7 +87,7 @@ pub enum Token {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Space {
     Enough,
-    /// The next write crosses the quota. It is applied, and still gets the error for lack of space.
+    /// The next write exceeds etcd's space quota. etcd applies it, and still answers with a "no space" error.
     LastWrite,
     Exceeded,
 }

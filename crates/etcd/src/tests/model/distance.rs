@@ -1,4 +1,4 @@
-//! Tests the client against members that are 160 ms apart. The first endpoint is on the client's own machine.
+//! Tests the etcd client with round trips of 160 ms between members. The first member is on the client's own machine.
 
 use {
     super::{KEY, World, cluster::State, get, play},
@@ -9,7 +9,7 @@ use {
 
 const ROUND_TRIP: Duration = Duration::from_millis(160);
 
-/// Simulates distant etcd members. A transaction takes `commit`: one round trip at the leader, two elsewhere.
+/// Simulates etcd members that are far from the client, except for member `local`. A commit takes the time `commit`.
 async fn distant_world(local: usize, commit: Duration) -> World {
     let world = World::new().await;
     for (index, link) in world.links.iter().enumerate() {

@@ -11,7 +11,7 @@ use {
     tokio::time::{self, Instant},
 };
 
-/// Returns a client that has connected to all members, and a write that can succeed once.
+/// Returns a simulated etcd with a client connected to all members, and a write that creates a key if it is absent.
 async fn connected() -> (World, Txn) {
     let world = World::new().await;
     for _ in 0..10 {

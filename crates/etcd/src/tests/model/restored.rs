@@ -1,4 +1,4 @@
-//! Tests a restore of etcd from a backup while an identity's owner keeps writing, unaware of it.
+//! Tests that writes are refused when etcd is restored from a backup while a client keeps writing, unaware of it.
 
 use {
     super::{
@@ -12,7 +12,7 @@ use {
     tokio::time::{self, Instant},
 };
 
-/// Returns how many writes meant for the original store were applied in the restored one.
+/// Restores etcd from a backup during writes. Returns how many that were meant for the old etcd reached the new data.
 async fn slipped_through(seed: u64, meant_for: Option<u64>, token: Token) -> usize {
     let mut rng = SmallRng::seed_from_u64(seed);
     let world = World::new().await;
@@ -65,7 +65,7 @@ fn what_is_meant_for_one_store_happens_in_no_other() {
     }
 }
 
-/// An endpoint without status requests, such as a proxy, is identified by its cluster id alone.
+/// An etcd endpoint that refuses status requests, such as a proxy, still gets writes if its cluster id matches.
 #[test]
 fn who_does_not_tell_where_its_log_is_gets_writes_all_the_same() {
     let put = Txn { then: vec![Op::Put { key: KEY.into(), value: b"1".into() }], ..Txn::default() };

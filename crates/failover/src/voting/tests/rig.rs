@@ -1,4 +1,4 @@
-//! A voting driver, a store worker and a vote store in memory.
+//! The fixture for the tests of `VotingDriver`: one machine's driver and `StoreWorker` on an in-memory vote store.
 
 use {
     crate::{
@@ -61,7 +61,7 @@ struct TestIo {
     owner_seen: (Revision, Term),
 }
 
-/// Returns the authorized voter for slots below 1000. The key for later slots is missing.
+/// Returns the test's authorized voter for slots below 1000. Later slots have a voter whose key the node lacks.
 fn voter() -> Keypair {
     Keypair::new_from_array([2; 32])
 }

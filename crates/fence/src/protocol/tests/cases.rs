@@ -1,4 +1,4 @@
-//! Tests how replies are interpreted. `tower-storage/src/store/tests/model.rs` checks all orders of events.
+//! Tests single takeover and fencing cases of the vote store. `tower-storage/src/store/tests/model.rs` is exhaustive.
 
 use {
     crate::{
@@ -51,7 +51,7 @@ fn claim(store: &mut MemoryKv, id: u8, view: &StoreView) -> Ownership {
     }
 }
 
-/// An identity's owner that was paused during a takeover can write nothing when it resumes.
+/// A voting node that was paused while another took over the identity cannot write to the vote store when it resumes.
 #[test]
 fn a_paused_owner_wakes_up_fenced() {
     let mut store = MemoryKv::new(1);
@@ -78,7 +78,7 @@ fn a_paused_owner_wakes_up_fenced() {
     assert_eq!([8, 9, 10].map(|slot| ClaimLeaderSlot::new(&keys(), &held, slot, Nonce(2)).watermark()), [9, 9, 10]);
 }
 
-/// etcd is restored from a backup, and then written to until the revisions match by chance.
+/// After an etcd restore, our vote is refused even if another machine's takeover gets the same revision as ours had.
 #[test]
 fn revisions_reused_by_a_restored_store_do_not_pass_for_ours() {
     let mut store = MemoryKv::new(1);
