@@ -313,7 +313,7 @@ fn what_agave_can_do_and_this_node_cannot_is_answered_with_the_reason() {
         ("setRelayerConfig", "no relayer"),
         ("selectActiveInterface", "--bind-address"),
         ("repairShredFromPeer", "by itself"),
-        ("setRepairWhitelist", "no peer"),
+        ("setRepairWhitelist", "no whitelist"),
         ("setPublicTpuAddress", "--public-tpu-address"),
         ("setPublicTpuForwardsAddress", "--public-tpu-forwards-address"),
         ("setPublicTvuAddress", "--public-tvu-address"),

@@ -162,8 +162,8 @@ fn bad_files_are_refused_and_a_failed_write_says_not_to_switch() -> Result<(), F
     };
     let tip = cluster.wait("b", "caught up", |status| status.caught_up)?.tip;
     let bad_files = [
-        (Vec::new(), "cut off"),
-        (good[..good.len() - 9].to_vec(), "cut off"),
+        (Vec::new(), "truncated"),
+        (good[..good.len() - 9].to_vec(), "truncated"),
         ([&good[..good.len() - 1], &[0xff]].concat(), "signature"),
         (signed_history(&stranger, &VoteHistory { node: stranger.pubkey(), ..history.clone() }), "signature"),
         (notarizing(vec![tip + 100_000]), "another chain"),

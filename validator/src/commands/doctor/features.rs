@@ -62,7 +62,7 @@ mod tests {
         assert_eq!(judge(&[(UNKNOWN, None)]).verdict, Verdict::Warn);
         let waits = judge(&[(UNKNOWN, None), (ANNOUNCED, None)]);
         assert_eq!(waits.verdict, Verdict::Fail);
-        assert!(waits.fact.contains("test_gate_without_rules") && waits.reason.unwrap().contains("ends at slot 32"));
+        assert!(waits.fact.contains("test_gate_without_rules") && waits.reason.unwrap().contains("exits at slot 32"));
         assert!(judge(&[(ALPENGLOW, None)]).remedy.unwrap().starts_with("let agave vote"));
         assert_eq!(judge(&[(ALPENGLOW, None), (ANNOUNCED, None)]).remedy.as_deref(), Some(UPGRADE));
         let active = judge(&[(ANNOUNCED, Some(500)), (UNKNOWN, Some(700)), (ALPENGLOW, Some(1))]);

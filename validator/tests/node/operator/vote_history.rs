@@ -108,7 +108,7 @@ fn a_start_takes_up_the_vote_history_in_its_ledger_folder_once() {
     refused("agave runs in");
     drop(agave);
     fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
-    refused("cut off");
+    refused("truncated");
 
     fs::write(&file, &bytes).unwrap();
     let log = vote_past("--tower @second --require-tower", newest + 24);
