@@ -22,11 +22,17 @@ use {
 /// A message to the voting driver, which records votes and leader slots in the vote store before they are signed.
 pub enum VotingInput {
     /// Asks to record and send a Tower vote. `frozen_at` is when its bank was frozen, and `None` for a refreshed vote.
-    TowerVote { decision: Box<Decision>, frozen_at: Option<MonoTime> },
+    TowerVote {
+        decision: Box<Decision>,
+        frozen_at: Option<MonoTime>,
+    },
     /// Asks to record and send Alpenglow votes.
     Votes(VoteRequest),
     /// Loads the Alpenglow vote history after a takeover. If none exists, votes in slots up to `floor` are forbidden.
-    OpenHistory { term: Term, floor: Slot },
+    OpenHistory {
+        term: Term,
+        floor: Slot,
+    },
     /// The identity's next leader slots, to be claimed in the vote store in advance.
     UpcomingSlots(UpcomingSlots),
     /// Asks to reserve a leader slot that is about to begin in the vote store, unless it is reserved already.
