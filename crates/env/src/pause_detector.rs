@@ -27,7 +27,7 @@ struct Shared {
     paused_at: AtomicU64,
 }
 
-/// The newest pause of the process that a caller of `slept` has handled.
+/// A caller's marker of the last process pause that it was told about, so that each pause is reported to it once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SeenPause(u64);
 

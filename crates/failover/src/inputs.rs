@@ -22,23 +22,18 @@ use {
 /// A message to the voting driver, which records votes and leader slots in the vote store before they are signed.
 pub enum VotingInput {
     /// Asks to record and send a Tower vote. `frozen_at` is when its bank was frozen, and `None` for a refreshed vote.
-    TowerVote {
-        decision: Box<Decision>,
-        frozen_at: Option<MonoTime>,
-    },
+    TowerVote { decision: Box<Decision>, frozen_at: Option<MonoTime> },
     /// Asks to record and send Alpenglow votes.
     Votes(VoteRequest),
     /// Loads the Alpenglow vote history after a takeover. If none exists, votes in slots up to `floor` are forbidden.
-    OpenHistory {
-        term: Term,
-        floor: Slot,
-    },
+    OpenHistory { term: Term, floor: Slot },
     /// The identity's next leader slots, to be claimed in the vote store in advance.
     UpcomingSlots(UpcomingSlots),
     /// Asks to reserve a leader slot that is about to begin in the vote store, unless it is reserved already.
     ClaimSlot(Slot),
     /// Releases these unused leader slots in the vote store, and also all slots that were reserved in advance.
     ReturnClaims(Vec<LeaderSlotClaim>),
+    /// Holds a command of the role driver.
     Store(StoreCommand),
     /// The result of the vote store request that was in flight.
     Completed(Box<StoreResult>),

@@ -95,27 +95,20 @@ pub(crate) struct VoteCasts {
 /// The outcome of one [`StoreRequest`].
 pub enum StoreResult {
     /// The result of recording votes and leader slots. `newest_vote` is the vote history's highest slot afterwards.
-    Written {
-        batch: Result<RecordedBatch, RecordError>,
-        newest_vote: Option<Slot>,
-    },
+    Written { batch: Result<RecordedBatch, RecordError>, newest_vote: Option<Slot> },
+    /// Answers a Tower vote.
     TowerVote(Result<RecordedTowerVote, RecordError>),
     /// The stored Alpenglow vote history, which the identity's owner in `term` must not contradict.
-    HistoryOpened {
-        term: Term,
-        recorded: StoredHistory,
-    },
+    HistoryOpened { term: Term, recorded: StoredHistory },
     /// This machine owns the identity now.
     Claimed(Claim),
     /// The result of a `StoreCommand`, as an event for the role state machine.
     Event(RoleEvent),
     /// The result of an operator's command. `answer` replies to the operator, after the role driver has got `event`.
-    Answered {
-        event: Option<RoleEvent>,
-        answer: Box<dyn FnOnce() + Send>,
-    },
+    Answered { event: Option<RoleEvent>, answer: Box<dyn FnOnce() + Send> },
     /// The vote store has refused a request that has no reply of its own, so only the error is reported.
     Failed(RecordError),
+    /// The request has completed and has no result.
     Done,
 }
 

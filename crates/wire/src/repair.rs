@@ -28,40 +28,20 @@ pub struct RequestHeader {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RequestKind {
-    WindowIndex {
-        slot: Slot,
-        shred_index: u64,
-    },
+    /// A request for the data shred with this index.
+    WindowIndex { slot: Slot, shred_index: u64 },
     /// A request for the peer's highest data shred of the slot, if its index is at least `shred_index` or it is last.
-    HighestWindowIndex {
-        slot: Slot,
-        shred_index: u64,
-    },
+    HighestWindowIndex { slot: Slot, shred_index: u64 },
     /// A request for the highest shreds of this slot and of its ancestors.
-    Orphan {
-        slot: Slot,
-    },
+    Orphan { slot: Slot },
     /// A request for the slots and bank hashes of this slot's duplicate-confirmed ancestors.
-    AncestorHashes {
-        slot: Slot,
-    },
+    AncestorHashes { slot: Slot },
     /// An Alpenglow request for the parent and the FEC set count of the block with this id.
-    ParentAndFecSetCount {
-        slot: Slot,
-        block: BlockId,
-    },
+    ParentAndFecSetCount { slot: Slot, block: BlockId },
     /// An Alpenglow request for the Merkle root of one FEC set of the block with this id.
-    FecSetRoot {
-        slot: Slot,
-        block: BlockId,
-        fec_set_index: u32,
-    },
+    FecSetRoot { slot: Slot, block: BlockId, fec_set_index: u32 },
     /// An Alpenglow request for one data shred of the block with this id.
-    WindowIndexForBlockId {
-        slot: Slot,
-        shred_index: u32,
-        block: BlockId,
-    },
+    WindowIndexForBlockId { slot: Slot, shred_index: u32, block: BlockId },
 }
 
 /// A message to a repair server (serve_repair.rs:RepairProtocol, without its retired variants).

@@ -61,7 +61,7 @@ enum User {
     Validator(ChainFork),
     /// A command-line tool whose operator has named the hard fork to use.
     Tool(ChainFork),
-    /// A command-line tool that uses the same hard fork as the local validator.
+    /// A command-line tool that opens the vote history of the hard fork that the local validator last ran on.
     Follower(ChainFork),
     /// A command-line tool that uses the hard fork under which the identity was last used.
     #[default]

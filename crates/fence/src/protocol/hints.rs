@@ -298,6 +298,6 @@ impl Operation for DeleteRehearsal {
 /// The most machine status entries to read. Two machines can have more, as each restart leaves one until it expires.
 const MACHINES_MAX: u32 = 32;
 const NOTES_KEPT: u64 = 64;
-/// How many of a rehearsal's past audit log entries its cleanup deletes. The log keeps no more than this, and they fit
-/// into etcd's limit of 128 operations per transaction.
+/// How many log entries, one for each term, `failover rehearse` deletes when it cleans up. The log keeps no more than
+/// this, and they fit into etcd's limit of 128 operations per transaction.
 const TERMS_FORGOTTEN_MAX: u64 = 64;

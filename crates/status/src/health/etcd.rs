@@ -61,13 +61,10 @@ pub struct MemberAnswer {
 #[derive(Clone, Debug)]
 pub enum MemberOutcome {
     /// The etcd member has answered a linearizable read. etcd may hide these fields from a user that is not root.
-    Works {
-        name: Option<String>,
-        is_leader: bool,
-        cluster_size: Option<usize>,
-    },
+    Works { name: Option<String>, is_leader: bool, cluster_size: Option<usize> },
     /// The member runs, but is not part of a quorum.
     NoLeader,
+    /// The member cannot be used for this reason.
     Unusable(String),
 }
 

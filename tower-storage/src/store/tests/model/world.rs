@@ -81,28 +81,15 @@ struct RunningCommand {
 pub enum Action {
     /// The node sends its next vote store transaction and handles the reply, starting `command` if none is running.
     /// Pauses are not modelled separately, because other nodes can act between any two steps.
-    Step {
-        node: usize,
-        command: Command,
-        delivery: CallOutcome,
-    },
+    Step { node: usize, command: Command, delivery: CallOutcome },
     /// The agave node sends its next request, or the first one of a new process.
-    Agave {
-        begins: bool,
-        delivery: CallOutcome,
-    },
-    Arrives {
-        nth: usize,
-    },
+    Agave { begins: bool, delivery: CallOutcome },
+    /// A delayed request arrives.
+    Arrives { nth: usize },
     /// The node's VM is cloned. Only between commands, as a clone made during one would share the write's nonce.
-    Copy {
-        node: usize,
-    },
+    Copy { node: usize },
     /// The node's process restarts. `remembers` is whether it keeps its file of what it last saw in the vote store.
-    Crash {
-        node: usize,
-        remembers: bool,
-    },
+    Crash { node: usize, remembers: bool },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
