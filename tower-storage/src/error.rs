@@ -37,7 +37,7 @@ pub enum RecoverError {
 
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ClaimError {
-    /// The identity's owner has changed since the vote store was read, so the identity was not claimed.
+    /// The identity was not claimed, because its owner or another compared key has changed since it was read.
     #[error("the owner changed while it was being claimed")]
     Refused(Box<StoreSnapshot>),
     #[error("the store has no record of the votes of {identity}, and one is required; nothing was claimed")]

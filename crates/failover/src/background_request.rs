@@ -30,7 +30,7 @@ pub enum BackgroundRequest {
 const PRESENCE_DEADLINE: Duration = Duration::from_secs(2);
 
 impl BackgroundRequest {
-    /// Performs the vote store call, blocking until its deadline at most. Returns the result for the role driver.
+    /// Returns the result of the vote store call. It blocks up to the deadline, or twice that for a resent heartbeat.
     pub fn run(self, kv: &mut dyn Kv, keys: &Keys, instance: InstanceId, wall: UnixMillis) -> Option<FailoverInput> {
         match self {
             BackgroundRequest::Heartbeat { asked, deadline, heartbeat_writer, sign } => {

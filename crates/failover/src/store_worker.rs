@@ -243,7 +243,7 @@ impl StoreWorker {
     }
 
     /// Saves locally what this machine last saw of the vote store, to detect a rollback later. It waits for the disk
-    /// only if the store's id changed, the store became untrusted (quarantined), or an operator accepted it again.
+    /// only the first time, and when the store's id, its quarantine or the slot accepted by an operator has changed.
     fn keep(&mut self) -> Result<(), Failure> {
         let Some(OpenedStore { store, last_seen_storage, kept, .. }) = &mut self.open else { return Ok(()) };
         let known = store.known();

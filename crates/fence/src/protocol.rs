@@ -1,6 +1,6 @@
 //! Defines each vote store operation's conditions (compares) and writes, and what its reply or the lack of one means.
 //!
-//! An operation is one transaction that is resent unchanged until its outcome is known. That is safe because each write
+//! An operation is one transaction that is resent unchanged until its outcome is known. Each write that permits signing
 //! changes a revision that it compares, so at most one copy can succeed, however late. A resent copy either succeeds,
 //! or reads in its `otherwise` branch who wrote instead. A plain read would not do, as a stale member may answer it.
 //!

@@ -70,7 +70,7 @@ impl OwnerRecord {
 }
 
 /// The record of which identity and process last took over a vote account. It is always written in one transaction with
-/// that identity's [`OwnerRecord`], so both have the same `mod_revision`.
+/// that identity's [`OwnerRecord`], so both have the same `mod_revision` while that process owns the identity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AccountRecord {
     /// The record's format version, such as [`ACCOUNT_SHAPE`]. Readers refuse an unknown one, which may have new rules.

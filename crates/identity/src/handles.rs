@@ -88,7 +88,7 @@ impl VoteKeys {
 }
 
 impl TowerSigner for VoteKeys {
-    /// Returns the staked identity, or all zeros if the node has no such key, in which case it opens no vote store.
+    /// Returns the staked identity, or all zeros if the node has no such key, so that no Tower vote is recorded.
     fn identity(&self) -> Pubkey {
         self.0.identity().unwrap_or_default()
     }

@@ -26,7 +26,7 @@ pub struct Keyring {
     standby: ArcSwap<SecretKey>,
     /// The staked identity's key, if the node has it.
     identity: ArcSwapOption<SecretKey>,
-    /// The first staked key that the node was given, kept so that it can return to it after using another identity.
+    /// The staked key that the node started with, kept so that it can return to it after using another identity.
     first: OnceLock<Arc<SecretKey>>,
     /// The keys of the authorized voters, for any epoch.
     voters: ArcSwap<Vec<Arc<SecretKey>>>,
@@ -59,7 +59,7 @@ impl Keyring {
         Self { leaves_votes_blank: true, ..Self::new(standby) }
     }
 
-    /// Stores the staked identity's key, at start or for `set-identity`. Signing with it still needs a permit.
+    /// Stores the staked identity's key at startup. Signing with it still needs a permit.
     pub fn hold_identity(&self, key: Keypair) -> Pubkey {
         let pubkey = key.pubkey();
         self.identity_votes.store(true, Relaxed);

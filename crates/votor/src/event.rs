@@ -45,7 +45,7 @@ pub enum Event<S> {
     Malformed(Block),
     /// The vote store has durably recorded the votes of this `Effect::Record`, and they are being sent.
     Recorded(RecordId),
-    /// The vote store refused this `Effect::Record`, as we no longer own the identity. Voting stops until `Adopt`.
+    /// The vote store refused this `Effect::Record`, or could not confirm the write. Voting stops until `Adopt`.
     Refused(RecordId),
     /// This node may start voting for the identity, and must not contradict the earlier votes in this history.
     Adopt(AdoptedHistory),
@@ -82,8 +82,8 @@ pub struct RecordId(pub u64);
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect<S> {
-    /// Write these votes of one leader window to the vote store, atomically and in request order. Only then sign and
-    /// broadcast them, and feed them back as `Event::Vote`.
+    /// Write these votes to the vote store, atomically and in request order. Only then sign and broadcast them, and
+    /// feed them back as `Event::Vote`. They share one leader window, except for late votes right after a takeover.
     Record {
         id: RecordId,
         votes: Vec<Proposal>,
@@ -110,7 +110,7 @@ pub enum Effect<S> {
     Ignored(IgnoreReason),
 }
 
-/// A safety violation, which cannot happen while less than 20 % of the stake is faulty.
+/// A safety violation. Except for `Record`, none can happen while less than 20 % of the stake is faulty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
     #[error("two blocks of slot {0} are notarized")]

@@ -8,7 +8,7 @@ use {
     tandem_types::Slot,
 };
 
-/// The most vote decisions per etcd transaction. Each changes one key, and etcd allows 128 operations by default.
+/// The most vote decisions per etcd transaction. Most change one key, and etcd allows 128 operations by default.
 pub const BATCH_DECISIONS_MAX: usize = 64;
 
 /// The votes to record and the leader slots to reserve in one vote store transaction.

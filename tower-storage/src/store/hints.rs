@@ -43,7 +43,7 @@ pub struct HeartbeatStatus {
 pub enum HeartbeatError {
     /// Another process owns the identity. `successor` is its owner record if it took over in a planned handover.
     Fenced { by: String, successor: Option<Box<OwnerRecord>> },
-    /// The vote store gave no usable answer. There is no retry, because the next heartbeat comes soon.
+    /// The vote store gave no usable answer. The caller may retry, or wait for the next heartbeat.
     NoAnswer { reason: String },
 }
 

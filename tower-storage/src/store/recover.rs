@@ -46,7 +46,7 @@ impl VoteStore {
     }
 
     /// Discards the stored tower and ends the quarantine, once an operator states that the lockouts of all lost votes
-    /// have expired by `slot`. Voting resumes after `slot` from the on-chain tower. An error changes nothing.
+    /// have expired by `slot`. Voting resumes after `slot` from the on-chain tower. An error keeps the quarantine.
     ///
     /// Returns true if the tower was kept because another machine has resumed voting with it: that machine is still
     /// alive, or the vote store has its vote for `voted_since`, which is newer than any lost vote.

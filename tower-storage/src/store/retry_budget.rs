@@ -12,7 +12,7 @@ pub(super) struct RetryBudget {
 
 impl RetryBudget {
     /// Starts the retry time limit of a vote store operation. If the previous one has just timed out (`gave_up_at`),
-    /// this one gets a single attempt, or each read queued before a vote would delay it by a whole write timeout.
+    /// this one gets one `call_deadline`, or each read queued before a vote would delay it by a whole write timeout.
     pub fn from(now: Duration, limits: Limits, gave_up_at: Option<Duration>) -> Self {
         let Limits { call_deadline, write_timeout } = limits;
         let has_waited = gave_up_at.is_some_and(|at| now < at + call_deadline);

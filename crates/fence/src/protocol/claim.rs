@@ -57,7 +57,7 @@ pub struct ClaimOptions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClaimOutcome {
     Claimed(Box<GrantedClaim>),
-    /// The identity was not claimed, because its owner has changed since it was read.
+    /// The identity was not claimed, because its owner or another compared key has changed since it was read.
     Refused(Box<StoreView>),
 }
 

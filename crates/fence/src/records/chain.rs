@@ -14,7 +14,7 @@ pub struct ChainRecord {
     /// The shred version of this chain's votes. `None` after a takeover by an older Tandem, which does not track it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shred_version: Option<u16>,
-    /// Whether the identity was last taken over on this hard fork. Takeovers that specified no hard fork do not count.
+    /// Whether the identity was last taken over on this chain. Takeovers that did not know their chain do not count.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub is_current: bool,
     /// Whether no node has taken over the identity on this hard fork, so that its stored votes all come from imports.

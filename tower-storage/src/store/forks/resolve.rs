@@ -9,7 +9,7 @@ use {
 /// The hard fork whose vote history a validator or tool will use.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ResolvedChain {
-    /// The hard forks to list in the vote store when the identity is claimed. Empty if no hard fork was ever used.
+    /// The chains to list in the vote store when the identity is claimed. Empty if none is stored and none was named.
     pub chains: Vec<ChainRecord>,
     /// The index in `chains` of the hard fork whose vote history is selected.
     pub index: usize,

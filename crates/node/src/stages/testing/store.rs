@@ -203,7 +203,7 @@ impl Kv for TestKv {
     }
 }
 
-/// A fake clock that advances only when the vote store client sleeps between retries.
+/// A fake clock that advances only when the vote store client sleeps between retries or draws a nonce.
 #[derive(Default)]
 struct FakeClock(Duration);
 
