@@ -22,7 +22,12 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let mut tested = planted::of_the_gates(&root)?;
     tested.retain(|tested| tested.bug.contains(&args.only));
     let build = PlantedBuild::new(&root, &tested, &["--test", "golden"])?;
-    let holds_with = |bug: &str| build.passes("golden", &[], bug);
+    // Each call runs one test. Alpenglow's chains are needed only for a bug that Tower BFT's do not show.
+    let holds_with = |bug: &str| {
+        anyhow::Ok(
+            build.passes("golden", &["--skip", "alpenglow"], bug)? && build.passes("golden", &["alpenglow"], bug)?,
+        )
+    };
     let mut survivors = build.survivors(&tested)?;
     let for_chains: Vec<_> =
         planted::of_the_bank(&root)?.into_iter().filter(|bug| !args.gates && bug.contains(&args.only)).collect();
