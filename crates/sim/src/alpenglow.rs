@@ -18,7 +18,7 @@ use {
         event::{Event as WorldEvent, NodeEvent, PeerEvent},
         keys::identity_key,
         messages::ConsensusMessage,
-        time::{MS, SECOND, SLOT, Time},
+        time::{MS, SECOND, Time},
         votor::{ANYBODY, Token},
         world::World,
     },
@@ -111,7 +111,8 @@ impl PeerVoter {
 /// Returns the start parameters for a Votor that is rooted at this block.
 pub fn start(chain: &Chain, root: usize) -> Start {
     let stakes = (0..=OTHERS).map(|voter| chain.stake_of(&chain::account(voter))).collect();
-    let epoch = Epoch { slots: 0..=Slot::MAX, stakes: Stakes::new(stakes), block_time: Duration::from_nanos(SLOT) };
+    let epoch =
+        Epoch { slots: 0..=Slot::MAX, stakes: Stakes::new(stakes), block_time: Duration::from_nanos(chain.slot_time) };
     Start { root: block_of(chain.blocks[root].key), epochs: vec![epoch] }
 }
 

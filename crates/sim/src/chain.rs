@@ -54,6 +54,7 @@ pub struct Chain {
     own_stake: u64,
     first: Slot,
     pub account: Account,
+    pub slot_time: crate::time::Time,
     pub reorgs: u64,
     pub forks: u64,
 }
@@ -110,6 +111,7 @@ impl Chain {
             account,
             own_stake,
             first: ROOT_SLOT,
+            slot_time: crate::time::SLOT,
             reorgs: 0,
             forks: 0,
         }

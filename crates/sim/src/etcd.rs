@@ -105,6 +105,11 @@ impl Etcd {
         old.unwrap_or(&self.memory).clone().apply(txn)
     }
 
+    /// Renews the lease of a key, if it still exists.
+    pub fn renew(&mut self, now: Time, key: &str) {
+        self.leases.get_mut(key).into_iter().for_each(|until| *until = now + LEASE);
+    }
+
     /// Deletes one key whose lease has expired, if there is one, and returns the watch event.
     pub fn expire(&mut self, now: Time) -> Option<WatchEvent> {
         let key = self.leases.iter().find(|(_, until)| **until <= now).map(|(key, _)| key.clone())?;

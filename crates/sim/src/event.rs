@@ -64,6 +64,8 @@ pub enum Event {
     Heal,
     Monitor,
     Act(Action),
+    LastingFault,
+    Overlap,
     Maintain(Job),
 }
 

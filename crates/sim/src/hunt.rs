@@ -17,22 +17,9 @@ use {
         },
         thread,
     },
-    tandem_sim::{
-        MUTANTS, Violation, run_alpenglow_seed, run_engine_login_seed, run_maintenance_seed, run_seed,
-        run_unattended_seed, run_votor_seed,
-    },
+    tandem_sim::{MUTANTS, Simulator, Violation},
     tandem_types::mutant::{plant, reached},
 };
-
-#[derive(Clone, Copy, PartialEq, ValueEnum)]
-enum Simulator {
-    Alpenglow,
-    TowerBft,
-    Votor,
-    EngineLogin,
-    Unattended,
-    Maintenance,
-}
 
 #[derive(Clone, Copy, PartialEq)]
 struct Seed {
@@ -89,7 +76,7 @@ fn parse(text: &str) -> Result<BTreeMap<&str, Seed>, String> {
 }
 
 fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item = Seed> {
-    use Simulator::{Alpenglow, EngineLogin, Maintenance, TowerBft, Unattended, Votor};
+    use Simulator::{Alpenglow, EngineLogin, Maintenance, Overlapping, TowerBft, Unattended, Votor};
     let numbers = args.first_seed..args.first_seed.saturating_add(args.seeds);
     // In one search, these simulators take turns.
     let search = move |simulators: &'static [Simulator]| {
@@ -98,11 +85,12 @@ fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item
     let searches: &[&[Simulator]] = match (bug.split_once(": "), known.map(|seed| seed.simulator)) {
         (Some(("engine login", _)), _) => &[&[EngineLogin]],
         (Some(("policy", _)), _) => &[&[Unattended]],
+        (Some(("clock" | "directives" | "monitor" | "rewards", _)), _) => &[&[Overlapping]],
         (Some(("rescue", _)), _) => &[&[Maintenance]],
         (Some(("votor", _)), _) => &[&[Votor]],
         (_, Some(Alpenglow)) => &[&[Alpenglow], &[TowerBft]],
         (_, Some(TowerBft)) => &[&[TowerBft], &[Alpenglow]],
-        (_, Some(Votor | EngineLogin | Unattended | Maintenance) | None) => &[&[TowerBft, Alpenglow]],
+        _ => &[&[TowerBft, Alpenglow]],
     };
     let is_alpenglow_first = searches.concat().contains(&Alpenglow) && (known.is_none() || args.record);
     let first = search(&[Alpenglow]).take(if is_alpenglow_first { ALPENGLOW_FIRST_SEEDS } else { 0 });
@@ -128,14 +116,7 @@ fn hunt(bug: &'static str, candidates: impl Iterator<Item = Seed>) -> Option<See
 
 impl Seed {
     fn run(self) -> Option<Violation> {
-        match self.simulator {
-            Simulator::Alpenglow => run_alpenglow_seed(self.number).violation,
-            Simulator::TowerBft => run_seed(self.number).violation,
-            Simulator::Votor => run_votor_seed(self.number).violation,
-            Simulator::Unattended => run_unattended_seed(self.number).violation,
-            Simulator::Maintenance => run_maintenance_seed(self.number).violation,
-            Simulator::EngineLogin => run_engine_login_seed(self.number),
-        }
+        self.simulator.run(self.number).violation
     }
 }
 

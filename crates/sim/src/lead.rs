@@ -95,7 +95,7 @@ impl LeaderIo for SimIo<'_> {
             parent,
             is_frozen: self.view.replayed.get(&parent.slot) == Some(&key_of(parent)),
             is_mine: self.profile.leads(first) && identity == Some(&self.chain.account.identity(first)),
-            slot_time: Duration::from_nanos(SLOT),
+            slot_time: Duration::from_nanos(self.chain.slot_time),
         }
     }
 
@@ -191,7 +191,11 @@ impl World {
                     self.note(node, "leads", slot);
                     // Under Alpenglow the last FEC set is signed when the driver ends the block.
                     for set in 0..SETS - u32::from(self.alpenglow.is_some()) {
-                        self.node_after(10 * MS + u64::from(set) * 180 * MS, node, NodeEvent::LeadSet { slot, set });
+                        self.node_after(
+                            10 * MS + u64::from(set) * self.chain.slot_time * 9 / 20,
+                            node,
+                            NodeEvent::LeadSet { slot, set },
+                        );
                     }
                 }
                 Output::BegunEarly(slot) => {
@@ -297,5 +301,3 @@ impl World {
 
 /// The number of slots ahead for which the leader schedule is known.
 const RUNS_SEEN_SLOTS: u64 = 256;
-/// A simulated leader takes up to 370 ms to sign a block's last FEC set, which must be less than one slot.
-const _: () = assert!(370 * MS < SLOT);

@@ -26,11 +26,15 @@ mod node;
 mod operators;
 mod oracle;
 mod outside_voter;
+mod overlapping;
 mod profile;
+mod recovery;
 mod rng;
 mod role;
 mod run;
+mod silence;
 mod time;
+mod tools;
 mod unattended;
 mod view;
 mod vote;
@@ -39,12 +43,7 @@ mod votor;
 mod world;
 
 pub use {
-    engine_login::run_engine_login_seed,
     mutants::MUTANTS,
     oracle::Violation,
-    run::{
-        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_maintenance_seed, run_maintenance_seed_verbose,
-        run_seed, run_seed_verbose, run_unattended_seed, run_unattended_seed_verbose,
-    },
-    votor::{run_votor_seed, run_votor_seed_verbose},
+    run::{Outcome, Simulator},
 };

@@ -25,11 +25,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_sim::{
-        Outcome, run_alpenglow_seed, run_alpenglow_seed_verbose, run_maintenance_seed, run_maintenance_seed_verbose,
-        run_seed, run_seed_verbose, run_unattended_seed, run_unattended_seed_verbose, run_votor_seed,
-        run_votor_seed_verbose,
-    },
+    tandem_sim::{Outcome, Simulator},
 };
 
 #[global_allocator]
@@ -71,19 +67,28 @@ struct Args {
     /// A machine is replaced, or the pair is rescued on its last machine, among random faults
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "unattended"])]
     maintenance: bool,
+    /// A pair that must vote again by itself after overlapping faults, also with --tower-bft
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "unattended", "maintenance"])]
+    overlapping: bool,
+    /// A whole day for each seed, on which the leaders of 3 % of the stake do not hear the pair
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "tower_bft", "unattended", "maintenance", "overlapping"])]
+    deaf_leaders: bool,
 }
 
 fn main() -> ExitCode {
     let args = Args::parse();
+    let simulator = match (args.overlapping, args.tower_bft) {
+        _ if args.unattended => Simulator::Unattended,
+        _ if args.maintenance => Simulator::Maintenance,
+        _ if args.deaf_leaders => Simulator::DeafLeaders,
+        _ if args.votor => Simulator::Votor,
+        (true, false) => Simulator::Overlapping,
+        (true, true) => Simulator::OverlappingTowerBft,
+        (false, false) => Simulator::Alpenglow,
+        (false, true) => Simulator::TowerBft,
+    };
     if args.trace {
-        let run = match (args.votor, !args.tower_bft) {
-            _ if args.unattended => run_unattended_seed_verbose,
-            _ if args.maintenance => run_maintenance_seed_verbose,
-            (true, _) => run_votor_seed_verbose,
-            (false, true) => run_alpenglow_seed_verbose,
-            (false, false) => run_seed_verbose,
-        };
-        let (outcome, log) = run(args.first_seed);
+        let (outcome, log) = simulator.run_with_log(args.first_seed, true);
         for line in log {
             println!("{line}");
         }
@@ -93,13 +98,6 @@ fn main() -> ExitCode {
     if let Some(known_seeds) = &args.mutants {
         return hunt::run(known_seeds, &args);
     }
-    let run = match (args.votor, !args.tower_bft) {
-        _ if args.unattended => run_unattended_seed,
-        _ if args.maintenance => run_maintenance_seed,
-        (true, _) => run_votor_seed,
-        (false, true) => run_alpenglow_seed,
-        (false, false) => run_seed,
-    };
     let next = AtomicU64::new(args.first_seed);
     let end = args.first_seed + args.seeds;
     let found: Mutex<Vec<Outcome>> = Mutex::default();
@@ -115,7 +113,7 @@ fn main() -> ExitCode {
                         if seed >= end {
                             return;
                         }
-                        let outcome = run(seed);
+                        let outcome = simulator.run(seed);
                         let mut sum = counts.lock().expect("invariant: no worker panics");
                         for (what, count) in &outcome.counts {
                             *sum.entry(what).or_default() += count;

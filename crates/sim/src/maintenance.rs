@@ -2,28 +2,21 @@
 
 use {
     crate::{
-        chain,
         event::{Event, Job, NodeEvent},
         fiber::{self, FiberOutput},
-        keys::identity,
         messages::FiberInput,
         node::Membership,
         time::{MS, SECOND},
-        voting::LIMITS,
+        tools::LocalKv,
         world::World,
-    },
-    std::{
-        sync::{Arc, Mutex, PoisonError},
-        time::Duration,
     },
     tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_fence::{
-        kv::{Kv, KvError, Op, Txn, TxnReply},
+        kv::{Op, Txn},
         memory::MemoryKv,
-        records::Nonce,
     },
-    tandem_tower_storage::{RetryClock, StoreSnapshot, VoteStore, VoteStoreConfig, copy_for_rescue},
-    tandem_types::{Hash, InstanceId, Slot, UnixMillis},
+    tandem_tower_storage::{StoreSnapshot, copy_for_rescue},
+    tandem_types::{Slot, UnixMillis},
 };
 
 impl World {
@@ -88,15 +81,15 @@ impl World {
         let all = Txn { then: vec![Op::GetPrefix { prefix: String::new(), limit: u32::MAX }], ..Txn::default() };
         let mut new = MemoryKv::new(9_000);
         copy_for_rescue(last_member.apply(&all).reads.concat()).iter().for_each(|txn| drop(new.apply(txn)));
-        let new = LocalKv(Arc::new(Mutex::new(new)));
+        let new = LocalKv::new(new);
         if let Err(error) = new.open().rescue(tip, true, UnixMillis(0)) {
             return self.oracle.violate("rescue", error.to_string());
         }
-        let lost = LocalKv(Arc::new(Mutex::new(self.etcd.memory.clone())));
+        let lost = LocalKv::new(self.etcd.memory.clone());
         if let (Ok(before), Ok(after)) = (lost.open().read(), new.open().read()) {
             self.check_rescued(&before, &after);
         }
-        self.etcd.restore(self.now, new.0.lock().unwrap_or_else(PoisonError::into_inner).clone(), None);
+        self.etcd.restore(self.now, new.contents().0, None);
         self.oracle.restored(&self.etcd.memory);
         self.oracle.votes.iter_mut().for_each(|votes| votes.excuse_nothing());
         (self.is_quorum_lost, self.votes_at_heal) = (false, self.oracle.released_votes());
@@ -121,48 +114,6 @@ impl World {
         } else if term(new) <= term(lost) {
             self.oracle.violate("I3", format!("a rescue has taken {:?} after {:?}", term(new), term(lost)));
         }
-    }
-}
-
-/// An in-memory key-value store for `pair rescue` to work on, which no validator can reach yet.
-#[derive(Clone)]
-struct LocalKv(Arc<Mutex<MemoryKv>>);
-
-impl LocalKv {
-    fn open(&self) -> VoteStore {
-        let opening = VoteStoreConfig {
-            genesis_hash: Hash::default(),
-            identity: identity(),
-            vote_account: Some(chain::vote_account()),
-            instance: InstanceId([0xee; 16]),
-            limits: LIMITS,
-        };
-        VoteStore::open(Box::new(self.clone()), Box::new(CountingPace(0)), opening)
-    }
-}
-
-impl Kv for LocalKv {
-    fn txn(&mut self, txn: &Txn, _: Duration) -> Result<TxnReply, KvError> {
-        Ok(self.0.lock().unwrap_or_else(PoisonError::into_inner).apply(txn))
-    }
-
-    fn describe(&self) -> String {
-        "the rescued store".into()
-    }
-}
-
-struct CountingPace(u64);
-
-impl RetryClock for CountingPace {
-    fn now(&mut self) -> Duration {
-        Duration::ZERO
-    }
-
-    fn pause(&mut self, _: Duration) {}
-
-    fn nonce(&mut self) -> Nonce {
-        self.0 += 1;
-        Nonce(self.0)
     }
 }
 

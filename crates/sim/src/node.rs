@@ -37,6 +37,8 @@ pub struct Spec {
     pub auto: Option<AutoConfig>,
     /// Whether the machine writes its machine id to etcd. Without one, it simulates a validator of release 0.2.0.
     pub has_machine_id: bool,
+    /// Whether the machine should take over from an owner that does not come back after `validator exit`.
+    pub limits_exit: bool,
     /// The drift of the machine's monotonic clock from true time, in parts per million.
     pub clock_ppm: i64,
 }
@@ -49,6 +51,8 @@ pub struct Host {
     pub starts: u64,
     /// The instance id of each process that has run on this machine, oldest first.
     pub instances: Vec<InstanceId>,
+    /// How many of those processes had run when the ledger folder, which lists them, was last emptied.
+    pub emptied_at: usize,
     pub blocks: BTreeSet<usize>,
     pub ledger_root: usize,
     /// The machine's files that note the newest vote store contents it has seen, so that it can detect a rollback.
@@ -153,6 +157,8 @@ pub struct Process {
     pub timers: [Option<Time>; 3],
     /// The newest confirmed slot that the check for landing votes has sampled, and our last vote landed by then.
     pub sampled: (Slot, Option<Slot>),
+    /// The time in the node's newest gossip record, and whether its peers ignore the node because of it.
+    pub contact_info: (UnixMillis, bool),
     pub seen: Observations,
 }
 
@@ -238,8 +244,8 @@ impl Process {
         let machine = Machine::new(spec.config.clone(), instance, known, keyring.standby());
         // The other machines lose their id and the list of their runs at each start.
         let knows_runs = spec.config.on_restart == OnRestart::Resume;
-        let machine_id = if knows_runs { node.to_string() } else { instance.to_string() };
-        let dead_runs = if knows_runs { host.instances.clone() } else { Vec::new() };
+        let machine_id = if knows_runs { format!("{node}-{}", host.emptied_at) } else { instance.to_string() };
+        let dead_runs = if knows_runs { host.instances[host.emptied_at..].to_vec() } else { Vec::new() };
         let machine = machine.on_machine(spec.has_machine_id.then_some(machine_id), dead_runs);
         let config = tandem_vote::Config { vote_account: chain::vote_account(), identity: name };
         let block = chain.frozen(root);
@@ -283,6 +289,7 @@ impl Process {
             ready_parents: BTreeSet::new(),
             timers: [None; 3],
             sampled: (key.slot, None),
+            contact_info: (UnixMillis(0), false),
             seen: Observations { in_store: memory.newest_vote(), ..Observations::default() },
         }
     }

@@ -23,6 +23,9 @@ impl World {
         let next = self.rng.between(500 * MS, 5 * SECOND);
         self.after(next, Event::Operator);
         let node = self.rng.index(self.hosts.len());
+        if self.overlapping.is_some() && self.rng.permille(500) {
+            return self.other_operator(node);
+        }
         let require_tower = self.rng.permille(150);
         let contested = NodeEvent::SetIdentity { contested: true, require_tower };
         match self.rng.below(100) {
@@ -54,6 +57,7 @@ impl World {
         if require_tower && process.role.machine().role() == RoleState::Standby {
             process.seen.insists = Some(request);
         }
+        self.note_command(node, request, contested);
         self.note(node, "set-identity", u64::from(contested));
         let flags = tandem_failover::IdentityFlags { require_tower, may_adopt: false };
         self.role(node, |driver, now, io| driver.set_identity(now, request, keypair, flags, io));

@@ -52,6 +52,7 @@ pub struct Profile {
     pub specs: Vec<Spec>,
     pub faults: Vec<Fault>,
     pub fault_span: Time,
+    pub slot_time: Time,
     /// Whether the identity has votes on chain from before it had a vote store.
     pub history: bool,
     /// Whether the old validator that the pair replaces votes on a fork that only it has, until the pair takes over.
@@ -145,6 +146,7 @@ impl Profile {
             faults,
             // The root shows a new identity only 32 slots later.
             fault_span: rng.between(if next_identity_from.is_some() { 20 } else { 8 }, 36) * SECOND,
+            slot_time: SLOT,
             history,
             strays: history && next_identity_from.is_none() && rng.permille(700),
             twin,
@@ -179,6 +181,7 @@ impl Profile {
             specs,
             faults: Vec::new(),
             fault_span: Time::MAX,
+            slot_time: SLOT,
             history: false,
             strays: false,
             twin: false,
@@ -194,6 +197,25 @@ impl Profile {
             lead_every: rng.between(3, 7),
             preempt: 0,
         }
+    }
+
+    /// Draws the parameters of an unattended pair that meets the safety simulator's faults, unless it `is_calm`.
+    pub fn overlapping(is_alpenglow: bool, is_calm: bool, rng: &mut Rng) -> Self {
+        let mut pair = Self::unattended(is_alpenglow, rng);
+        let Self { faults, preempt, stale_reads, .. } = Self::draw(rng);
+        let (limits_exit, starts_by_role) = (rng.permille(600), rng.permille(150));
+        for spec in &mut pair.specs {
+            spec.limits_exit = limits_exit;
+            spec.auto = spec.auto.take().or(is_calm.then(|| AutoConfig::of_priority(10)));
+            spec.config.on_restart = if starts_by_role { OnRestart::ByRole } else { OnRestart::Resume };
+            spec.config.chain_tower_hold_slots = LOSS_HOLD_SLOTS;
+        }
+        let slot_time = if is_calm || is_alpenglow && rng.permille(500) { 200 * MS } else { SLOT };
+        if is_calm {
+            pair.specs.truncate(2);
+            return Self { slot_time, fault_span: 0, lead_every: 25, ..pair };
+        }
+        Self { slot_time, faults, preempt, stale_reads, fault_span: rng.between(10, 28) * SECOND, ..pair }
     }
 
     /// Adapts the parameters to Alpenglow: drops Tower-only scenarios, and may add fast handover or lost vote history.
@@ -293,6 +315,7 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         config,
         auto,
         has_machine_id: rng.permille(700),
+        limits_exit: false,
         // Safety must not depend on clocks, so some run up to a fifth fast or slow.
         clock_ppm: if rng.permille(300) { rng.between(0, 400_000) as i64 - 200_000 } else { 0 },
     }

@@ -9,7 +9,7 @@ use {
         messages::{BACKGROUND, FiberInput, ProducerInput, RoleInput, lane_of},
         node::{Host, Spec, wall},
         profile::Weight,
-        time::{MS, SECOND, SLOT},
+        time::{MS, SECOND},
         view::NodeView,
         world::World,
     },
@@ -292,7 +292,7 @@ impl World {
         };
         let own_block = status.begins.then(|| process.view.newest_block(|slot| self.profile.leads(slot))).flatten();
         let own_slots = (0..64).filter(|bit| self.profile.leads(status.tip + 1 + bit)).map(|bit| 1 << bit).sum();
-        let schedule = LeaderSchedule { own_slots, slot_time: Duration::from_nanos(SLOT) };
+        let schedule = LeaderSchedule { own_slots, slot_time: Duration::from_nanos(self.chain.slot_time) };
         let status = ChainStatus { own_block, schedule, ..status };
         process.saw_vote(status.own_vote_on_chain);
         self.sample_votes(node);
@@ -313,8 +313,12 @@ impl World {
             return;
         };
         let slot = process.view.confirmed;
+        let losses = self.overlapping.as_ref().map(|run| &run.losses);
+        let is_omitted = losses.is_some_and(|losses| losses.omits(slot));
         let (has_vote, last_vote) = match &self.alpenglow {
-            Some(cluster) => (cluster.rewards_own_vote(slot), cluster.own_paid(slot)),
+            Some(cluster) => {
+                (cluster.rewards_own_vote(slot).map(|is_sent| is_sent && !is_omitted), cluster.own_paid(slot))
+            }
             None => {
                 let block = self.chain.find(&chain::key(slot));
                 let landed = block.and_then(|block| self.chain.own_landed(block).last_voted_slot());

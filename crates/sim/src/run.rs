@@ -1,7 +1,14 @@
 //! Runs the simulation of one seed, and returns the invariant violations that it found.
 
 use {
-    crate::{oracle::Violation, world::World},
+    crate::{
+        engine_login::run_engine_login_seed,
+        oracle::Violation,
+        overlapping::Scenario,
+        time::SECOND,
+        votor::{run_votor_seed, run_votor_seed_verbose},
+        world::World,
+    },
     std::{
         collections::BTreeMap,
         panic::{AssertUnwindSafe, catch_unwind},
@@ -18,44 +25,52 @@ pub struct Outcome {
     pub counts: BTreeMap<&'static str, u64>,
 }
 
-/// Runs a failover simulation under Tower BFT.
-pub fn run_seed(seed: u64) -> Outcome {
-    run(seed, World::new(seed, false)).0
+/// A kind of simulation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Simulator {
+    /// The safety of failovers under random faults.
+    Alpenglow,
+    TowerBft,
+    /// A cluster of a dozen Alpenglow voters.
+    Votor,
+    EngineLogin,
+    /// One incident after another, with tight time limits. Every sixth seed uses Tower BFT.
+    Unattended,
+    /// `pair replace` or `pair rescue` among random faults.
+    Maintenance,
+    /// Liveness under overlapping faults, one of which lasts.
+    Overlapping,
+    OverlappingTowerBft,
+    /// A day on which the leaders of 3 % of the stake do not hear the pair.
+    DeafLeaders,
 }
 
-/// Runs a failover simulation under Tower BFT, and also returns its event log.
-pub fn run_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
-    run(seed, World::new(seed, true))
-}
+impl Simulator {
+    /// Runs the simulation of one seed.
+    pub fn run(self, seed: u64) -> Outcome {
+        self.run_with_log(seed, false).0
+    }
 
-/// Runs a failover simulation under Alpenglow.
-pub fn run_alpenglow_seed(seed: u64) -> Outcome {
-    run(seed, World::under_alpenglow(seed, false)).0
-}
-
-/// Runs a failover simulation under Alpenglow, and also returns its event log.
-pub fn run_alpenglow_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
-    run(seed, World::under_alpenglow(seed, true))
-}
-
-/// Simulates a failover pair that no operator helps. Every sixth seed uses Tower BFT, and the others Alpenglow.
-pub fn run_unattended_seed(seed: u64) -> Outcome {
-    run(seed, World::unattended(seed, false)).0
-}
-
-/// Works like [`run_unattended_seed`], and also returns the log of events.
-pub fn run_unattended_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
-    run(seed, World::unattended(seed, true))
-}
-
-/// Simulates `pair replace` or `pair rescue` on a failover pair under Alpenglow, with random faults.
-pub fn run_maintenance_seed(seed: u64) -> Outcome {
-    run(seed, World::under_maintenance(seed, false)).0
-}
-
-/// Works like [`run_maintenance_seed`], and also returns the log of events.
-pub fn run_maintenance_seed_verbose(seed: u64) -> (Outcome, Vec<String>) {
-    run(seed, World::under_maintenance(seed, true))
+    /// Runs the simulation of one seed, and also returns its events if `verbose` is set.
+    pub fn run_with_log(self, seed: u64, verbose: bool) -> (Outcome, Vec<String>) {
+        let day = Scenario::deaf_leaders(3, 24 * 3_600 * SECOND);
+        let world = match self {
+            Self::Alpenglow => World::under_alpenglow(seed, verbose),
+            Self::TowerBft => World::new(seed, verbose),
+            Self::Unattended => World::unattended(seed, verbose),
+            Self::Maintenance => World::under_maintenance(seed, verbose),
+            Self::Overlapping => World::overlapping(seed, true, None, verbose),
+            Self::OverlappingTowerBft => World::overlapping(seed, false, None, verbose),
+            Self::DeafLeaders => World::overlapping(seed, true, Some(day), verbose),
+            Self::Votor if verbose => return run_votor_seed_verbose(seed),
+            Self::Votor => return (run_votor_seed(seed), Vec::new()),
+            Self::EngineLogin => {
+                let violation = run_engine_login_seed(seed);
+                return (Outcome { seed, trace: 0, violation, counts: BTreeMap::new() }, Vec::new());
+            }
+        };
+        run(seed, world)
+    }
 }
 
 fn run(seed: u64, mut world: World) -> (Outcome, Vec<String>) {

@@ -113,7 +113,7 @@ impl World {
 
     /// Notes that a machine sends a vote. Returns false if a firewall drops it.
     pub fn passes_firewall(&mut self, node: usize, slot: Slot) -> bool {
-        let Some(run) = &self.unattended else { return true };
+        let Some(run) = &self.unattended else { return self.sends_vote(node, slot) };
         let loss = run.machines[node].vote_loss;
         self.note_vote(node);
         match loss {
@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Reports to the other machines that their direct connection to `node` is lost. Only Alpenglow uses one.
-    fn lose_link(&mut self, node: usize) {
+    pub fn lose_link(&mut self, node: usize) {
         let Some(peer) = self.process(node).map(|process| process.instance).filter(|_| self.alpenglow.is_some()) else {
             return;
         };
@@ -135,7 +135,7 @@ impl World {
     }
 
     /// Returns the machine that owns the identity according to the vote store, and the record that says so.
-    fn stored_owner(&self) -> Option<(usize, Rc<OwnerRecord>)> {
+    pub fn stored_owner(&self) -> Option<(usize, Rc<OwnerRecord>)> {
         let (bytes, _) = self.etcd.memory.entries.get(&self.oracle.keys(&identity())?.owner())?;
         let record = self.owner_record.decode(bytes, || OwnerRecord::decode(bytes).ok())?;
         Some((self.hosts.iter().position(|host| host.spec.config.host == record.host)?, record))

@@ -16,8 +16,10 @@ use {
         node::{self, FiberState, Host, Lane, Process},
         oracle::Oracle,
         outside_voter::{OUTSIDE_VOTER, OutsideVoter},
+        overlapping::OverlappingRun,
         profile::Profile,
         rng::Rng,
+        silence::SilenceOracle,
         time::{MS, SECOND, Time},
         unattended::UnattendedRun,
     },
@@ -44,6 +46,8 @@ pub struct World {
     pub twin: Option<OutsideVoter>,
     /// The incidents and checks of a simulation of automatic failover, or `None` in other kinds of simulation.
     pub unattended: Option<UnattendedRun>,
+    pub overlapping: Option<OverlappingRun>,
+    pub silence: SilenceOracle,
     pub oracle: Oracle,
     pub owner_record: Memo<OwnerRecord>,
     /// A cache of the decoded towers in etcd: that of our original identity, and that of the one we may switch to.
@@ -156,6 +160,8 @@ impl World {
                 Some(_) | None => self.other(other, news),
             },
             Event::Act(action) => self.act(action),
+            Event::LastingFault => self.begin_lasting_fault(),
+            Event::Overlap => self.overlap(),
             Event::Maintain(job) => self.maintain(job),
             Event::Slot(slot) => self.slot(slot),
             Event::VoteAtCluster(key, tower, by) => {

@@ -10,7 +10,10 @@ use {
         },
         thread,
     },
-    tandem_sim::{Outcome, run_alpenglow_seed, run_maintenance_seed, run_seed, run_unattended_seed, run_votor_seed},
+    tandem_sim::{
+        Outcome,
+        Simulator::{self, Alpenglow, Maintenance, TowerBft, Unattended, Votor},
+    },
 };
 
 const SEEDS: u64 = 1000;
@@ -18,7 +21,7 @@ const ALPENGLOW_SEEDS: u64 = 250;
 const UNATTENDED_SEEDS: u64 = 120;
 const VOTOR_SEEDS: u64 = 300;
 
-fn run_all(run: fn(u64) -> Outcome, seeds: u64) -> Vec<Outcome> {
+fn run_all(simulator: Simulator, seeds: u64) -> Vec<Outcome> {
     let next = AtomicU64::new(0);
     let all: Mutex<Vec<Outcome>> = Mutex::default();
     thread::scope(|scope| {
@@ -29,7 +32,7 @@ fn run_all(run: fn(u64) -> Outcome, seeds: u64) -> Vec<Outcome> {
                     if seed >= seeds {
                         return;
                     }
-                    let outcome = run(seed);
+                    let outcome = simulator.run(seed);
                     all.lock().unwrap().push(outcome);
                 }
             });
@@ -73,14 +76,14 @@ fn a_thousand_seeds_break_nothing_and_were_not_empty() {
         ("hits between two steps", 200),
         ("live after the faults", 800),
     ];
-    assert_sound(&run_all(run_seed, SEEDS), &happened);
+    assert_sound(&run_all(TowerBft, SEEDS), &happened);
 }
 
 #[test]
 fn a_replacement_or_a_rescue_breaks_nothing_and_the_pair_votes_again() {
     let happened =
         [("owners replaced", 5), ("other machines replaced", 5), ("rescues", 30), ("live after the faults", 70)];
-    assert_sound(&run_all(run_maintenance_seed, 80), &happened);
+    assert_sound(&run_all(Maintenance, 80), &happened);
 }
 
 #[test]
@@ -106,7 +109,7 @@ fn failovers_under_alpenglow_break_nothing_and_were_not_empty() {
         ("stopped at once (fenced, store lost)", 30),
         ("live after the faults", 220),
     ];
-    assert_sound(&run_all(run_alpenglow_seed, ALPENGLOW_SEEDS), &happened);
+    assert_sound(&run_all(Alpenglow, ALPENGLOW_SEEDS), &happened);
 }
 
 #[test]
@@ -131,7 +134,7 @@ fn a_pair_that_nobody_watches_keeps_voting() {
     ];
     let mut happened = incidents.map(|name| (name, 5)).to_vec();
     happened.push(("runs without help that ended voting", UNATTENDED_SEEDS));
-    assert_sound(&run_all(run_unattended_seed, UNATTENDED_SEEDS), &happened);
+    assert_sound(&run_all(Unattended, UNATTENDED_SEEDS), &happened);
 }
 
 #[test]
@@ -147,7 +150,7 @@ fn clusters_under_alpenglow_agree_and_go_on() {
         ("skip fallback", 5_000),
         ("live after the faults", 200),
     ];
-    assert_sound(&run_all(run_votor_seed, VOTOR_SEEDS), &happened);
+    assert_sound(&run_all(Votor, VOTOR_SEEDS), &happened);
 }
 
 /// Reruns the simulator seeds above 1,000 that once exposed bugs. After a change to the simulator a seed may no longer
@@ -155,26 +158,26 @@ fn clusters_under_alpenglow_agree_and_go_on() {
 #[test]
 fn what_was_found_stays_fixed() {
     for seed in [6_109, 7_939, 10_931, 20_201, 23_257, 23_889, 26_377, 40_812, 42_196, 48_548, 54_839] {
-        assert_eq!(run_seed(seed).violation.as_ref().map(|found| format!("{found:?}")), None, "seed {seed}");
+        assert_eq!(TowerBft.run(seed).violation.as_ref().map(|found| format!("{found:?}")), None, "seed {seed}");
     }
     // Both machines and etcd are lost just after the cluster has finalized its first blocks.
-    assert_eq!(run_alpenglow_seed(22_155).violation.as_ref().map(|found| format!("{found:?}")), None);
+    assert_eq!(Alpenglow.run(22_155).violation.as_ref().map(|found| format!("{found:?}")), None);
     // A node is paused just after its start, while a process with another store votes for its identity.
-    assert_eq!(run_alpenglow_seed(82_284).violation.as_ref().map(|found| format!("{found:?}")), None);
+    assert_eq!(Alpenglow.run(82_284).violation.as_ref().map(|found| format!("{found:?}")), None);
 }
 
 #[test]
 fn the_same_seed_is_the_same_history() {
     for seed in 0..40 {
-        let (one, two) = (run_seed(seed), run_seed(seed));
+        let (one, two) = (TowerBft.run(seed), TowerBft.run(seed));
         assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");
-        assert_ne!(one.trace, run_seed(seed + 1000).trace, "seed {seed}");
+        assert_ne!(one.trace, TowerBft.run(seed + 1000).trace, "seed {seed}");
     }
-    for run in [run_votor_seed, run_alpenglow_seed, run_unattended_seed] {
+    for simulator in [Votor, Alpenglow, Unattended] {
         for seed in 0..5 {
-            let (one, two) = (run(seed), run(seed));
+            let (one, two) = (simulator.run(seed), simulator.run(seed));
             assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");
-            assert_ne!(one.trace, run(seed + 1000).trace, "seed {seed}");
+            assert_ne!(one.trace, simulator.run(seed + 1000).trace, "seed {seed}");
         }
     }
 }

@@ -49,6 +49,12 @@ pub struct Args {
     /// A pair that must keep voting without an operator's help. Every sixth seed uses Tower BFT
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "coverage"])]
     unattended: bool,
+    /// A pair that must vote again by itself after overlapping faults, also with --tower-bft
+    #[arg(long)]
+    overlapping: bool,
+    /// A whole day for each seed, on which the leaders of 3 % of the stake do not hear the pair
+    #[arg(long)]
+    deaf_leaders: bool,
     /// A machine is replaced, or the pair is rescued on its last machine, among random faults
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "unattended", "coverage"])]
     maintenance: bool,
@@ -100,6 +106,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         command.arg("--tower-bft");
     }
     command.args(args.unattended.then_some("--unattended"));
+    command.args(args.overlapping.then_some("--overlapping"));
+    command.args(args.deaf_leaders.then_some("--deaf-leaders"));
     let status = command.status().context("starting cargo")?;
     if !status.success() {
         bail!(

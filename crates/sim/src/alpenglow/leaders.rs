@@ -7,7 +7,7 @@ use {
         chain::OTHERS,
         event::{Event, PeerEvent},
         messages::ConsensusMessage,
-        time::{MS, SLOT},
+        time::MS,
         world::World,
     },
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
@@ -52,7 +52,7 @@ impl World {
                 cluster.footers.extend(versions.iter().map(|version| (*version, footer.clone())));
             }
             parent = versions[0];
-            at += SLOT;
+            at += self.chain.slot_time;
             let news =
                 if withholds && slot + 1 == end { PeerEvent::Withheld(parent) } else { PeerEvent::Made(versions) };
             self.at(at - 50 * MS, Event::Peer { other, news });

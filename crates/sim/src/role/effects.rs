@@ -54,7 +54,11 @@ impl World {
             Output::Count(RoleCounter::AutomaticPromotions) => self.count("automatic promotions begun"),
             // Quarantines are counted where they arrive.
             Output::Count(RoleCounter::Quarantines) => {}
-            Output::Answer(request, outcome, unlocked) => self.answered(node, request, outcome, unlocked),
+            Output::Answer(request, outcome, unlocked) => {
+                let has_other_owner = self.stored_owner().is_some_and(|(owner, it)| owner != node && !it.released);
+                self.note_answer(node, request, outcome.is_ok() && !has_other_owner);
+                self.answered(node, request, outcome, unlocked);
+            }
             Output::End(status) => {
                 self.note(node, "exit", u64::from(status.code()));
                 self.count("exits");
@@ -66,6 +70,7 @@ impl World {
             Output::Transition(transition) => {
                 self.note(node, &transition.to_string(), transition.term.map_or(0, |term| term.0));
                 match (transition.from, transition.to) {
+                    (RoleState::Standby, RoleState::Acquired) => self.check_new_owner(node, &transition),
                     (RoleState::CaughtUp, RoleState::Active) => self.count("takeovers"),
                     (RoleState::Active, RoleState::Locked) => self.count("stopped at once (fenced, store lost)"),
                     (RoleState::Active, RoleState::HaltLead) => self.count("polite step-downs"),

@@ -12,6 +12,7 @@ use {
         node::Host,
         oracle::Oracle,
         outside_voter::OutsideVoter,
+        overlapping::Scenario,
         profile::{HistoryLoss, Profile},
         rng::Rng,
         time::{SECOND, SLOT},
@@ -54,6 +55,17 @@ impl World {
         world
     }
 
+    /// Creates a simulation of overlapping faults. Without a `scenario`, one is drawn from the seed.
+    pub fn overlapping(seed: u64, is_alpenglow: bool, scenario: Option<Scenario>, verbose: bool) -> Self {
+        let mut rng = Rng::new(seed);
+        let scenario = scenario.unwrap_or_else(|| Scenario::draw(is_alpenglow, &mut rng));
+        let profile = Profile::overlapping(is_alpenglow, scenario.is_calm, &mut rng);
+        let build = if is_alpenglow { Self::with_alpenglow } else { Self::with_tower_bft };
+        let mut world = build(rng, profile, verbose);
+        world.schedule_overlapping(scenario);
+        world
+    }
+
     /// Returns an Alpenglow simulation with random faults, in which `pair replace` or `pair rescue` is run.
     pub fn under_maintenance(seed: u64, verbose: bool) -> Self {
         let mut rng = Rng::new(seed);
@@ -67,6 +79,7 @@ impl World {
         let mut world = Self::with(rng, profile, verbose);
         world.hosts.iter_mut().for_each(|host| host.consensus = tandem_failover::Consensus::Alpenglow);
         world.chain = world.chain.at_genesis();
+        world.chain.slot_time = world.profile.slot_time;
         world.alpenglow = Some(Cluster::new(&world.chain));
         world.oracle.votes = world.oracle.keys(&identity()).cloned().map(VoteOracle::new);
         world.begin_alpenglow();
@@ -89,6 +102,8 @@ impl World {
             before: if profile.strays { OutsideVoter::start(TowerState::default()) } else { None },
             twin: None,
             unattended: None,
+            overlapping: None,
+            silence: Default::default(),
             etcd: Etcd::new(1 + rng.below(1000), profile.stale_reads),
             oracle: Oracle::new(&Hash::default(), identities, count),
             owner_record: Memo::default(),

@@ -78,6 +78,7 @@ impl World {
             self.watched(event);
         }
         self.check_released();
+        self.check_silence();
         if wrote && self.preempt(node, "committed").is_some() {
             self.count("pauses after commit");
         }
@@ -99,7 +100,7 @@ impl World {
     }
 
     /// Sends an etcd change event to each node's watch, with random delay and loss.
-    pub(super) fn watched(&mut self, event: WatchEvent) {
+    pub fn watched(&mut self, event: WatchEvent) {
         for node in 0..self.hosts.len() {
             if self.hosts[node].etcd_cut.is_some() || self.is_shut_out(node) || (self.storm && self.rng.permille(300)) {
                 continue;

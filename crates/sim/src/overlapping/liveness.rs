@@ -1,0 +1,188 @@
+//! Judges a pair under overlapping faults by the faults that were injected, and not by the machines' own diagnosis.
+
+use {
+    super::{CHECK_EVERY, LastingFault, OverlappingRun},
+    crate::{
+        event::NodeEvent,
+        time::{SECOND, Time},
+        world::World,
+    },
+    tandem_fence::hints::{PresenceRecord, ReleaseCause},
+    tandem_role::{
+        ConfiguredRole, OnRestart,
+        event::{RoleState, Transition},
+    },
+    tandem_types::Slot,
+};
+
+/// The pair's behavior since the passing faults have ended.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// When the current series of votes from a working machine began, and when its newest vote was sent.
+    series: (Time, Time),
+    /// How long the pair has failed to vote although it should have, and how long it has rightly stood by.
+    overdue_for: Time,
+    idle_for: Time,
+    /// When the owner last changed in a calm scenario.
+    changed_at: Option<Time>,
+}
+
+impl World {
+    /// Notes that a machine sends a vote for `slot`. Returns false if its firewall drops the vote.
+    pub fn sends_vote(&mut self, node: usize, slot: Slot) -> bool {
+        let (fault, counts) = (self.lasting_fault(node), self.can_vote(node) && !self.hosts[node].cluster_cut);
+        let Some(run) = &mut self.overlapping else { return true };
+        if let Some(LastingFault::LossyLine(percent)) = fault {
+            run.losses.note_lossy_vote(slot, percent, &mut self.rng);
+        }
+        if counts && self.healed_at.is_some() {
+            let (first, last) = run.progress.series;
+            run.progress.series = (if self.now - last > GAP_MAX { self.now } else { first }, self.now);
+        }
+        fault != Some(LastingFault::Firewall)
+    }
+
+    /// Checks that a claim obeys the hold, and that a calm scenario has at most one change of owner in an hour.
+    pub fn check_new_owner(&mut self, node: usize, claim: &Transition) {
+        let Some(run) = self.overlapping.as_mut().filter(|_| claim.why.contains("automatic")) else { return };
+        if run.held_in.is_some() && claim.term > run.held_in && !self.oracle.has_lost_history() {
+            self.oracle.violate("hold", format!("node {node} has taken over by itself under a hold"));
+        } else if run.scenario.is_calm {
+            let gap = run.progress.changed_at.replace(self.now).map(|at| (self.now - at) / SECOND);
+            if let Some(gap) = gap.filter(|gap| *gap < 3_600) {
+                self.oracle.violate("stable owner", format!("the owner has changed twice in {gap} s"));
+            }
+            self.count("changes of owner for lost rewards");
+        }
+    }
+
+    pub(super) fn check_overlapping(&mut self) {
+        let (Some(healed_at), Some(run)) = (self.healed_at, &self.overlapping) else { return };
+        let (now, since) = (self.now, self.now - healed_at);
+        if let Some((oracle, what)) = self.misjudged_machine(run, since) {
+            return self.oracle.violate(oracle, what);
+        }
+        let (first, last) = run.progress.series;
+        let is_voting = now - last <= GAP_MAX;
+        let is_watched = since >= run.scenario.watched_for
+            && (run.scenario.fault != Some(LastingFault::HungDisk) || since > REPORTED_WITHIN)
+            && self.ignored_by_peers().is_none();
+        if is_voting && last - first >= SERIES_MIN && is_watched {
+            self.count(if run.progress.idle_for < IDLE_MIN {
+                "pairs that voted unaided"
+            } else {
+                "pairs asked to vote"
+            });
+            self.done = true;
+            return;
+        }
+        if since > run.scenario.watched_for + RUN_MAX {
+            self.count("clusters that never settled");
+            self.done = true;
+            return;
+        }
+        let is_unaided = self.must_vote_unaided(run);
+        let is_asked = !is_unaided && run.progress.idle_for >= IDLE_MIN;
+        let is_due = (is_unaided || is_asked) && !self.is_hindered();
+        let limit = self.overdue_limit();
+        let Some(progress) = self.overlapping.as_mut().map(|run| &mut run.progress).filter(|_| !is_voting) else {
+            return;
+        };
+        progress.idle_for += if is_unaided { 0 } else { CHECK_EVERY };
+        progress.overdue_for = if is_due { progress.overdue_for + CHECK_EVERY } else { 0 };
+        if progress.overdue_for > limit {
+            let (owner, run) =
+                (self.stored_owner(), self.overlapping.as_ref().map(|run| (run.scenario.fault, run.victim)));
+            let owner = owner.map(|(node, record)| (node, record.term, record.ended.clone()));
+            let what = format!("no vote for {} s; lasting fault {run:?}, last owner {owner:?}", limit / SECOND);
+            self.oracle.violate("always votes", what);
+        } else if is_asked && now.is_multiple_of(3 * SECOND) {
+            self.recover();
+            let able: Vec<usize> = (0..self.hosts.len()).filter(|node| self.can_vote(*node)).collect();
+            let is_idle = |node: &usize| self.hosts[*node].process.iter().all(|it| it.role.machine().is_standing_by());
+            if able.iter().all(is_idle) {
+                let node = self.rng.pick(&able);
+                self.node_after(0, node, NodeEvent::SetIdentity { contested: true, require_tower: false });
+            }
+        }
+    }
+
+    /// Returns a violation if a faulty machine is trusted for too long, or a healthy one is blamed or shut out.
+    fn misjudged_machine(&self, run: &OverlappingRun, since: Time) -> Option<(&'static str, String)> {
+        if let Some(node) = self.ignored_by_peers().filter(|_| since > CLOCK_RECOVERY_MAX) {
+            return Some(("clock", format!("peers still ignore node {node}, 30 s after its clock was corrected")));
+        }
+        let (victim, began_at) = run.victim?;
+        let name = &self.hosts[victim].spec.config.host;
+        let is_ready = |it: &PresenceRecord| it.host == *name && it.caught_up && it.objection.is_none();
+        match run.scenario.fault? {
+            LastingFault::LossyLine(percent) if run.scenario.is_calm && self.now - began_at > REPLACED_WITHIN => {
+                let what = format!("an owner that misses {percent} % of its rewards is still the owner after 20 s");
+                self.stored_owner().filter(|(owner, _)| *owner == victim).map(|_| ("lost rewards", what))
+            }
+            LastingFault::HungDisk if since > REPORTED_WITHIN => {
+                let others = self.hosts.iter().filter(|host| host.stopped_until.is_none());
+                let mut running =
+                    others.filter_map(|it| it.process.as_ref()).filter(|it| self.now - it.boot > REPORTED_WITHIN);
+                let is_fooled =
+                    running.any(|it| it.role.pulse().is_some_and(|(_, read)| read.machines.iter().any(is_ready)));
+                is_fooled.then(|| ("status", format!("node {victim} has hung for 10 s, and is reported as ready")))
+            }
+            _ => None,
+        }
+    }
+
+    fn ignored_by_peers(&self) -> Option<usize> {
+        self.hosts.iter().position(|host| host.process.as_ref().is_some_and(|process| process.contact_info.1))
+    }
+
+    fn can_vote(&self, node: usize) -> bool {
+        matches!(self.lasting_fault(node), None | Some(LastingFault::LossyLine(_)))
+    }
+
+    /// Returns whether a machine that can vote may also take the identity without a command.
+    fn must_vote_unaided(&self, run: &OverlappingRun) -> bool {
+        // An operator must decide after a restore or a tool's claim, and start a pair that has never voted.
+        let Some((last_owner, record)) = self.stored_owner().filter(|_| !self.oracle.has_lost_history()) else {
+            return false;
+        };
+        let cause = record.release_cause();
+        let may_take = |node: usize| {
+            let (spec, process) = (&self.hosts[node].spec, self.hosts[node].process.as_ref());
+            let resumes = match process.filter(|process| process.instance == record.instance) {
+                // A takeover that was refused after its claim is left to the operator.
+                Some(process) => !record.released || self.oracle.active_from(process.instance, record.term) > 0,
+                None => spec.config.on_restart == OnRestart::Resume || spec.config.role == ConfiguredRole::Primary,
+            };
+            let is_free = cause != Some(ReleaseCause::Exit) || spec.limits_exit;
+            node == last_owner && resumes || spec.auto.is_some() && run.held_in.is_none() && is_free
+        };
+        !(cause == Some(ReleaseCause::Silence) && self.silence.was_requested)
+            && (0..self.hosts.len()).any(|node| self.can_vote(node) && may_take(node))
+    }
+
+    /// Returns whether lockouts or a stalled Tower BFT cluster keep every machine from voting.
+    fn is_hindered(&mut self) -> bool {
+        self.alpenglow.is_none() && (self.is_root_stale() || self.bound_until() >= self.tip_slot())
+    }
+
+    fn overdue_limit(&self) -> Time {
+        let mut roles = self.hosts.iter().filter_map(|host| Some(host.process.as_ref()?.role.machine().role()));
+        let waits_for_safety = self.oracle.has_lost_history() || roles.any(|role| role == RoleState::Recovered);
+        let limit = if self.alpenglow.is_some() { OVERDUE_MAX } else { 2 * OVERDUE_MAX };
+        limit + if waits_for_safety { limit + self.profile.loss_hold() } else { 0 }
+    }
+}
+
+/// The longest time without votes after the passing faults. It covers a restart, the detection of lost votes, and the
+/// delay between owners that have failed in turn.
+const OVERDUE_MAX: Time = 45 * SECOND;
+/// How long a pair that need not vote is left alone, so that a forbidden takeover would show.
+const IDLE_MIN: Time = 12 * SECOND;
+/// A pair votes again once a series of votes has lasted this long, without a gap above `GAP_MAX`.
+const SERIES_MIN: Time = 3 * SECOND;
+const GAP_MAX: Time = 4 * SECOND;
+const REPLACED_WITHIN: Time = 20 * SECOND;
+const REPORTED_WITHIN: Time = 10 * SECOND;
+const CLOCK_RECOVERY_MAX: Time = 30 * SECOND;
+const RUN_MAX: Time = 600 * SECOND;
