@@ -17,7 +17,7 @@ use {
         protocol::PairActivity,
         records::OwnerRecord,
     },
-    tandem_role::vote_log::VoteLog,
+    tandem_monitor::vote_log::VoteLog,
     tandem_status::{
         AbsentMachine, NodeStatus,
         check::Check,

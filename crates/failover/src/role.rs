@@ -17,12 +17,12 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_identity::{HeldKey, Keyring},
+    tandem_monitor::vote_log::{BlockSample, VoteLog},
     tandem_role::{
         event::{
             ChainStatus, Effect, Event, HandoverReport, NodeIdentity, RequestId, RoleRefusal, SetIdentity, TowerSource,
         },
         machine::{Machine, SEALED},
-        vote_log::{BlockSample, VoteLog},
     },
     tandem_tower_storage::Claim,
     tandem_types::{BlockKey, Keypair, MonoTime, Pubkey, Signer, Slot, Term},

@@ -17,7 +17,7 @@ use {
     tandem_epoch::PubkeyMap,
     tandem_identity::{GossipIdentity, Keyring},
     tandem_ledger::BlockstoreReader,
-    tandem_role::cluster_tip_tracker::ClusterTipTracker,
+    tandem_monitor::cluster_tip_tracker::ClusterTipTracker,
     tandem_status::{AwaitedStake, NodeStatus, admission::AdmissionReport},
     tandem_telemetry::VotePath,
     tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
+/// A machine's place in the pair. A primary is started with the staked identity, and claims it when it has caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConfiguredRole {
-    /// Started with the contested identity as its own: claims it by itself, once, when caught up.
     Primary,
-    /// Waits for `set-identity`.
     Secondary,
 }
 
 /// The behavior of a primary that starts while another machine owns the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failback {
-    /// Takes it back by a planned hand-over.
+    /// The primary takes the identity back by a planned handover.
     Preferred,
-    /// Stays standby until told.
+    /// The primary stands by.
     Sticky,
 }
 
@@ -47,37 +46,37 @@ pub const LISTEN_SLOTS: u64 = 10;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
     pub role: ConfiguredRole,
-    /// Name of this machine in the store. Two nodes of a pair must have different ones, also on one computer.
+    /// This machine's name in the store, by which it recognizes its earlier runs if it has lost its id.
     pub host: String,
     pub failback: Failback,
     pub on_restart: OnRestart,
     pub on_identity_loss: OnLoss,
     pub on_store_loss: OnLoss,
-    /// Refuse to claim while the store has no tower.
+    /// Whether this process has restarted itself, so that its start is no operator's request.
+    pub is_self_restart: bool,
+    /// Whether a claim is refused while the store has no votes.
     pub require_tower: bool,
-    /// A store without a tower is new to this identity, though the chain has votes of it (`--adopt-chain-tower`).
+    /// Whether a store without votes may be used although the chain has some (`--adopt-chain-tower`).
     pub adopt_chain_tower: bool,
-    /// The store is a locked folder of this process: an owner that was not released is a dead run of our own.
+    /// Whether the store is a folder that this process has locked, so that any other owner in it has ended.
     pub store_is_exclusive: bool,
     /// The value of `--etcd-write-timeout`. `set-identity` fails if etcd does not answer for this long.
     pub store_timeout: Duration,
-    /// How long an owner may take to let go before the claim goes through anyway.
+    /// How long an owner may take to release the identity before it is claimed anyway.
     pub intent_deadline: Duration,
-    /// Replay this close to the cluster's tip counts as caught up.
+    /// The value of `--failover-after-exit`. Without it, `validator exit` never promotes a standby.
+    pub exit_timeout: Option<Duration>,
+    /// The most slots that a caught-up node may be behind the cluster.
     pub caught_up_slots_max: u64,
-    /// How long to wait for replay to reach the block of the adopted tower's last vote, before waiting until its
-    /// lockouts have passed instead.
+    /// How long a new owner waits for the block of its last Tower vote, before it waits for the lockouts instead.
     pub replay_deadline: Duration,
-    /// The longest from a claim to the first signature, waits that are there for safety not counted.
+    /// The time limit from a claim to the first signature, not counting waits for safety.
     pub takeover_deadline: Duration,
-    /// Without any tower but with votes on chain: do not vote before the tip has moved this far past where it was at
-    /// the claim, or past any newer vote that lands meanwhile. See [`CHAIN_TOWER_HOLD_SLOTS`].
+    /// The values of [`CHAIN_TOWER_HOLD_SLOTS`] and [`LISTEN_SLOTS`], which tests shorten.
     pub chain_tower_hold_slots: u64,
-    /// The slots that the tip must advance past the cluster's tip at the claim, if neither the store nor the chain has
-    /// a vote. Another process may have just begun to vote. See [`LISTEN_SLOTS`].
     pub listen_slots: u64,
-    /// How often a standby looks at the store, and how long it waits after a failure.
+    /// How often a standby reads the store, and how long it waits after a failed attempt.
     pub standby_poll: Duration,
-    /// How often a waiting claimant looks whether the owner let go, should the watch have missed it.
+    /// How often a machine reads the store while it waits for another one's next step.
     pub release_poll: Duration,
 }

@@ -1,20 +1,23 @@
 //! The inputs and outputs of the role machine.
 
 pub use crate::{
-    facts::{Candidate, ChainStatus, ClaimFacts, LeaderSchedule, OwnerHeartbeat, StoreFacts},
-    file_facts::FileFacts,
     refusal::{RefusalKind, RoleRefusal},
     state::{RoleState, Transition},
 };
 
 use {
-    crate::{ExitStatus, auto::Observation, policy::Reason},
+    tandem_coordination::facts::{ClaimFacts, StoreFacts},
     tandem_fence::{
+        hints::ReleaseCause,
         kv::Revision,
         protocol::ClaimOptions,
         records::{IntentRecord, OwnerRecord},
     },
-    tandem_types::{Pubkey, Slot, Term},
+    tandem_monitor::{
+        chain::{Candidate, ChainStatus},
+        observation::Observation,
+    },
+    tandem_types::{ExitStatus, Pubkey, Slot, Term},
 };
 
 /// Identifies a request of the admin socket.
@@ -42,7 +45,7 @@ pub enum Event {
     StoreNotOpened { identity: Pubkey, kind: RefusalKind, reason: String },
     /// An operator has accepted the store with `failover recover`, as it is or without its votes.
     StoreRecovered { tower_forgotten: bool },
-    /// The owner record has changed. `None` means that the watch may have missed a change.
+    /// The owner record has changed. `None` means that it or the directives may have changed.
     OwnerChanged(Option<Box<OwnerRecord>>),
     /// Another machine asks the owner to release the identity.
     IntentSeen(Box<IntentRecord>),
@@ -50,8 +53,10 @@ pub enum Event {
     IntentWritten,
     /// An operator has run `set-identity`.
     SetIdentity(SetIdentity),
-    /// The policy wants an automatic failover, because of what this standby has observed.
-    Promote { reason: Reason, observed: Observation, candidate: Candidate },
+    /// Reports the monitor's current evidence.
+    Observed(Observation),
+    /// Answers `WriteSilence` with the term that is silent now, or with `None` if the write has failed.
+    SilenceWritten(Option<Term>),
     /// Answers `Claim`.
     ClaimDone(Box<ClaimFacts>),
     /// The store has changed since it was read, so nothing was claimed. The facts come from the refused transaction.
@@ -78,15 +83,15 @@ pub enum Event {
     LeaderSlotDone,
     /// Answers `HaltVote`. `last_claimed` is the highest leader slot that this node has claimed and not given back.
     VotesSettled { last_claimed: Option<Slot> },
-    /// The identity was released, or another process had already taken it.
+    /// The store has recorded the release, with its cause.
     Released,
-    /// The release failed, so the next owner claims over this term.
+    /// The release was not recorded, because the store is away or another process has taken the identity.
     ReleaseFailed { reason: String },
     /// Gossip shows the identity at another address with a later start. `alive` says that this is no stale record.
     SeenElsewhere { alive: bool },
     /// Another process has signed a vote of the vote account. `voter_stopped` is whether our voter stopped for that.
     VoteElsewhere { slot: Slot, voter_stopped: bool },
-    /// An operator has told this node to exit. No standby takes over by itself.
+    /// An operator has told this node to exit. A standby takes over only after `--failover-after-exit`.
     Shutdown,
     /// The process must end although no operator has decided that the identity should stop voting.
     GiveUp { reason: String },
@@ -123,15 +128,13 @@ pub enum Effect {
     /// Reads all of the identity's records.
     ReadStore { read: ReadId },
     /// Asks the owner to release the identity.
-    WriteIntent { owner_revision: Revision, term_seen: Term, from: String, deadline_ms: u64, reason: String },
-    /// Claims the term after `term_seen`.
-    Claim {
-        owner_revision: Revision,
-        term_seen: Term,
-        previous_host: Option<String>,
-        reason: String,
-        options: ClaimOptions,
-    },
+    WriteIntent { claim: ClaimOrder, deadline_ms: u64 },
+    /// Claims the identity.
+    Claim(ClaimOrder),
+    /// Records an operator's silence by a claim that is released already.
+    WriteSilence(ClaimOrder),
+    /// Reports that an automatic failover begins.
+    Promotion,
     /// Gives the voter its history. Without one, earlier owners may have voted up to the slot `outlives`.
     Adopt { term: Term, source: TowerSource, outlives: Option<Slot> },
     /// Lets the keys sign under this term. After a handover the previous owner leads up to the slot `leads_after`.
@@ -142,8 +145,8 @@ pub enum Effect {
     HaltVote,
     /// Makes every signature for the identity fail.
     Lock,
-    /// Releases the identity in the store. `reason` is a text of `ReleaseCause::label`.
-    Release { term: Term, reason: String },
+    /// Releases the identity in the store.
+    Release { term: Term, cause: ReleaseCause, reason: String },
     /// Makes gossip, repair and TLS use this key.
     SwitchNodeIdentity(NodeIdentity),
     /// Announces this node in gossip with a later start.
@@ -156,6 +159,16 @@ pub enum Effect {
     Exit { status: ExitStatus, reason: String },
     /// Logs a change of role, or why there is none.
     Log(Transition),
+}
+
+/// A claim of the term after `term_seen`, which fails unless the owner record is still at `owner_revision`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClaimOrder {
+    pub owner_revision: Revision,
+    pub term_seen: Term,
+    pub previous_host: Option<String>,
+    pub reason: String,
+    pub options: ClaimOptions,
 }
 
 /// The key under which the node appears in gossip.
@@ -187,4 +200,6 @@ pub struct HandoverReport {
     pub last_vote_slot: Option<Slot>,
     /// Counts the slots between the previous owner's last vote and the tip when this node may vote.
     pub slots_missed: u64,
+    /// The name of the living owner, if a request for silence has changed nothing because of it.
+    pub other_owner: Option<String>,
 }

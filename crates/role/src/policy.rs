@@ -1,8 +1,5 @@
 //! Decides whether this machine should own the identity without an operator's command.
 //!
-//! If the store answers, a machine could safely vote, and no operator has asked for silence, then the identity votes
-//! within a bounded time. While its votes count, the owner does not change unasked.
-//!
 //! The role machine carries the decision out, and checks that it is safe. A wrong decision costs a needless change of
 //! owner and never a conflicting vote, because every claim is fenced.
 
@@ -11,12 +8,11 @@ mod tests;
 mod text;
 
 use {
-    crate::{
-        auto::{Condition, Observation},
-        config::{Config, ConfiguredRole, Failback, OnRestart},
-    },
+    crate::config::{Config, ConfiguredRole, Failback, OnRestart},
     std::time::Duration,
+    tandem_coordination::directives::Directives,
     tandem_fence::{hints::ReleaseCause, records::Preference},
+    tandem_monitor::observation::{Condition, Observation, OwnerEvidence},
 };
 
 /// Everything that the decision depends on.
@@ -27,12 +23,12 @@ pub struct Situation<'a> {
     pub owner: Owner,
     /// The cause for which the owner released the identity, or `None` if the store shows no release.
     pub release: Option<ReleaseCause>,
-    /// Is true until this process has claimed the identity or has left it to another machine.
+    /// The operator's directives, or `None` if they cannot be read.
+    pub directives: Option<&'a Directives>,
+    /// Whether this process has neither claimed the identity nor left it to another machine yet.
     pub is_starting: bool,
-    /// How long a store call takes for the slowest machine.
-    pub latency: Duration,
-    /// The evidence that this standby has about the owner, or `None` without `--failover auto`.
-    pub observed: Option<Observation>,
+    /// The monitor's evidence, which is about the term of `owner` or absent.
+    pub observed: Observation,
 }
 
 /// The process that owns the identity, or that owned it last.
@@ -41,15 +37,13 @@ pub enum Owner {
     Nobody,
     /// This process, which has stood by for the given time.
     ThisProcess(Interruption, Duration),
-    /// A process that ran on this machine's ledger and has ended.
+    /// A process that ran on this machine and has ended.
     EarlierRun,
-    /// The process that this one is handing the identity to, which is silent for the given time.
-    Successor(Duration),
-    /// Another process. It may still run even if it has this machine's name.
-    Other {
-        has_same_name: bool,
-        preference: Preference,
-    },
+    /// A process with this machine's name, until the monitor can tell whether it still runs.
+    Namesake,
+    /// The process that this one is handing the identity to.
+    Successor,
+    Other(Preference),
 }
 
 /// The reason why this process stands by although the store names it.
@@ -58,8 +52,12 @@ pub enum Interruption {
     /// The process's claim succeeded in etcd, but the answer was lost.
     ClaimUnanswered,
     StoreLost,
-    /// The process stopped voting for this cause. The store may have missed the release.
-    SteppedDown(ReleaseCause),
+    /// The process released the identity for another machine.
+    HandedOver,
+    /// The process could not vote, after this many earlier failures in a row.
+    Failed(u32),
+    /// The process stopped for a reason that an operator must look at, such as a twin or a refused command.
+    Stopped,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,18 +75,22 @@ pub enum Reason {
     Restart,
     ClaimFound,
     StoreBack,
+    Retry,
     /// This process gave up the identity for a machine that has failed before the handover was complete.
     HandoverFailed,
     OwnerSilent,
     OwnerGaveUp,
+    OwnerNotBack,
     OwnerUnhealthy,
 }
 
 /// The reason for standing by. Its `Display` text explains each variant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wait {
+    NotRead,
     NoOwner,
     Silenced,
+    Unreadable,
     Sticky,
     OtherPrimary,
     NotAutomatic,
@@ -106,76 +108,73 @@ pub enum Wait {
 /// Returns what this machine should do. The last owner goes first, then a primary that starts, then any standby.
 pub fn decide(situation: &Situation<'_>) -> Decision {
     use {Decision::Claim, Interruption::*, ReleaseCause::*};
-    let Situation { config, owner, release, is_starting, .. } = *situation;
-    let is_starting_primary = is_starting && config.role == ConfiguredRole::Primary;
+    let Situation { config, owner, release, is_starting, observed, .. } = *situation;
+    let Some(directives) = situation.directives else { return Decision::Wait(Wait::Unreadable) };
+    let is_asked =
+        is_starting && config.role == ConfiguredRole::Primary && (!config.is_self_restart || owner == Owner::Nobody);
     let resumes = config.on_restart == OnRestart::Resume;
     match (owner, release) {
-        (_, Some(Silence)) if resumes || !is_starting_primary => Decision::Wait(Wait::Silenced),
+        _ if directives.silence.is_some() && (resumes || !is_asked) => Decision::Wait(Wait::Silenced),
         (Owner::ThisProcess(ClaimUnanswered, _), None) => Claim(Reason::ClaimFound),
         (Owner::ThisProcess(StoreLost, _), None) => Claim(Reason::StoreBack),
-        (Owner::ThisProcess(SteppedDown(Silence), _), _) => Decision::Wait(Wait::Silenced),
-        (Owner::ThisProcess(SteppedDown(Handover | Failback), waited), _) => {
-            after(resume_delay(situation.latency), waited, Claim(Reason::HandoverFailed))
+        (Owner::ThisProcess(HandedOver, waited), _) => {
+            after(resume_delay(observed.latency), waited, Claim(Reason::HandoverFailed))
         }
-        (Owner::Successor(silent), None) if silent >= resume_delay(situation.latency) => Claim(Reason::HandoverFailed),
-        (Owner::Successor(_), Some(Failure)) => Claim(Reason::HandoverFailed),
+        (Owner::ThisProcess(Failed(count), waited), _) => {
+            after(OWN_FAILURE_DELAY + retry_delay(count), waited, Claim(Reason::Retry))
+        }
+        (Owner::Successor, None) if observed.owner.is_some_and(|seen| seen.is_dead) => Claim(Reason::HandoverFailed),
+        (Owner::Successor, Some(Failure)) => Claim(Reason::HandoverFailed),
+        (Owner::Namesake, _) if is_starting => Decision::Wait(Wait::HoldDown),
         (Owner::ThisProcess(..) | Owner::EarlierRun, _) if is_starting && resumes && release != Some(Operator) => {
             Claim(Reason::Restart)
         }
-        _ if is_starting_primary => reclaim(situation),
+        (Owner::Other(other), None) if is_asked && !config.store_is_exclusive => match (config.failback, other) {
+            (Failback::Preferred, Preference::Secondary) => Decision::Ask(Reason::Restart),
+            (Failback::Preferred, Preference::Primary) => Decision::Wait(Wait::OtherPrimary),
+            (Failback::Sticky, _) => Decision::Wait(Wait::Sticky),
+        },
+        _ if is_asked => Claim(Reason::Restart),
         (Owner::Nobody, _) => Decision::Wait(Wait::NoOwner),
-        _ => situation.observed.map_or(Decision::Wait(Wait::NotAutomatic), |seen| fail_over(situation, &seen)),
+        _ => match (observed.turn, &observed.owner) {
+            (Some(turn), Some(seen)) => fail_over(situation, directives, seen, turn),
+            (Some(_), None) => Decision::Wait(Wait::OwnerWorks),
+            (None, _) => Decision::Wait(Wait::NotAutomatic),
+        },
     }
 }
 
-/// Decides for a primary that has just started.
-fn reclaim(situation: &Situation<'_>) -> Decision {
-    let is_free = situation.release.is_some() || situation.config.store_is_exclusive;
-    match (situation.owner, situation.config.failback) {
-        (Owner::Nobody | Owner::ThisProcess(..) | Owner::EarlierRun, _) => Decision::Claim(Reason::Restart),
-        (Owner::Successor(_), _) => Decision::Wait(Wait::OwnerWorks),
-        _ if is_free => Decision::Claim(Reason::Restart),
-        (Owner::Other { has_same_name: true, .. }, _)
-        | (Owner::Other { preference: Preference::Secondary, .. }, Failback::Preferred) => {
-            Decision::Ask(Reason::Restart)
+/// Decides for a standby with `--failover auto`, whose priority makes it wait for `turn`.
+fn fail_over(situation: &Situation<'_>, directives: &Directives, seen: &OwnerEvidence, turn: Duration) -> Decision {
+    use {Condition::*, ReleaseCause::*};
+    let Observation { latency, wall_clock, is_unfit, .. } = situation.observed;
+    let claim = |delay, reason| after(turn.saturating_add(delay), seen.lasted, Decision::Claim(reason));
+    let relieve = |delay| after(turn + delay, seen.lasted, Decision::Ask(Reason::OwnerUnhealthy));
+    let exit_timeout = directives.exit.as_ref().and(situation.config.exit_timeout);
+    match (situation.release, seen.condition) {
+        _ if directives.hold.as_ref().is_some_and(|hold| hold.holds(wall_clock)) => Decision::Wait(Wait::Held),
+        _ if !seen.store_answers => Decision::Wait(Wait::StoreSilent),
+        (Some(Exit), Released) => {
+            exit_timeout.map_or(Decision::Wait(Wait::Silenced), |it| claim(it, Reason::OwnerNotBack))
         }
-        (Owner::Other { .. }, Failback::Preferred) => Decision::Wait(Wait::OtherPrimary),
-        (Owner::Other { .. }, Failback::Sticky) => Decision::Wait(Wait::Sticky),
+        (Some(Operator | Exit | Silence), _) => Decision::Wait(Wait::Silenced),
+        (_, Unknown) => Decision::Wait(Wait::HoldDown),
+        (_, Released | Dead) if matches!(situation.owner, Owner::ThisProcess(..)) => {
+            claim(OWN_FAILURE_DELAY, Reason::OwnerGaveUp)
+        }
+        (Some(Failure), Released) => claim(Duration::ZERO, Reason::OwnerGaveUp),
+        (Some(Handover | Failback), Released) => claim(RESUME_AFTER + resume_delay(latency), Reason::OwnerGaveUp),
+        (Some(_), _) | (None, Works | Released) => Decision::Wait(Wait::OwnerWorks),
+        (None, VotesWithoutStore) => Decision::Wait(Wait::VotesArrive),
+        (None, Dead) => Decision::Claim(Reason::OwnerSilent),
+        (None, Behind | LosesVotes) => relieve(retry_delay(seen.failed_terms) + UNFIT_DELAY * u32::from(is_unfit)),
+        (None, LosesRewards | LosesBlocks) if is_unfit => Decision::Wait(Wait::BothUnfit),
+        (None, LosesBlocks) if seen.promotions_left == 0 => Decision::Wait(Wait::BudgetSpent),
+        (None, LosesRewards | LosesBlocks) => relieve(Duration::ZERO),
     }
 }
 
-/// Decides for a standby with `--failover auto`. Only an owner whose votes count is protected for long.
-fn fail_over(situation: &Situation<'_>, seen: &Observation) -> Decision {
-    use {Decision::Claim, ReleaseCause::*};
-    let relieve = Decision::Ask(Reason::OwnerUnhealthy);
-    let turn = seen.turn + if seen.is_unfit { UNFIT_DELAY } else { Duration::ZERO };
-    let decision = match (situation.release, seen.condition) {
-        _ if seen.is_held => return Decision::Wait(Wait::Held),
-        _ if !seen.store_answers => return Decision::Wait(Wait::StoreSilent),
-        (Some(Operator | Exit | Silence), _) => return Decision::Wait(Wait::Silenced),
-        (_, Condition::Unknown) => return Decision::Wait(Wait::HoldDown),
-        (Some(Failure), _) => after(seen.turn, seen.lasted, Claim(Reason::OwnerGaveUp)),
-        (Some(Handover | Failback), _) => {
-            let delay = RESUME_AFTER + resume_delay(situation.latency) + seen.turn;
-            after(delay, seen.lasted, Claim(Reason::OwnerGaveUp))
-        }
-        (None, Condition::Works | Condition::Released) => return Decision::Wait(Wait::OwnerWorks),
-        (None, Condition::VotesWithoutStore) => return Decision::Wait(Wait::VotesArrive),
-        (None, Condition::Dead) => Claim(Reason::OwnerSilent),
-        (None, Condition::Behind | Condition::LosesVotes) => {
-            after(turn + retry_delay(seen.failed_terms), seen.lasted, relieve)
-        }
-        (None, Condition::LosesBlocks) if seen.is_unfit => Decision::Wait(Wait::BothUnfit),
-        (None, Condition::LosesBlocks) if seen.promotions_left == 0 => Decision::Wait(Wait::BudgetSpent),
-        (None, Condition::LosesBlocks) => after(turn, seen.lasted, relieve),
-    };
-    match situation.owner {
-        Owner::ThisProcess(_, waited) => after(OWN_FAILURE_DELAY, waited, decision),
-        Owner::Nobody | Owner::EarlierRun | Owner::Successor(_) | Owner::Other { .. } => decision,
-    }
-}
-
-/// Returns how long the old owner waits for a first write of the machine that it has handed the identity to.
+/// Returns how long an owner that has released the identity for another machine waits for that machine's claim.
 pub(crate) fn resume_delay(latency: Duration) -> Duration {
     RESUME_AFTER + HANDOVER_CALLS * latency
 }
@@ -185,7 +184,7 @@ fn after(delay: Duration, passed: Duration, decision: Decision) -> Decision {
     if passed >= delay { decision } else { Decision::Wait(Wait::Delay(delay - passed)) }
 }
 
-/// Returns the delay after this many owners in a row have failed to get their votes counted: 0, 2, 4, … 32 s.
+/// Returns the delay after this many terms in a row have failed: 0, 2, 4, … 32 s.
 fn retry_delay(failed_terms: u32) -> Duration {
     Duration::from_secs(if failed_terms == 0 { 0 } else { 1 << failed_terms.min(5) })
 }

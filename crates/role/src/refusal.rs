@@ -2,13 +2,12 @@
 
 use {crate::ExitStatus, std::fmt};
 
-/// Nothing was claimed, or what was claimed was given back; the node is as it was.
+/// A reason not to claim the identity or to fail a command, with advice for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RoleRefusal {
     pub kind: RefusalKind,
     pub reason: String,
-    /// The advice for the operator.
-    pub remedy: String,
+    pub remedy: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,10 +22,10 @@ pub enum RefusalKind {
     Quarantined,
     /// The identity's store could not be opened.
     WrongStore,
-    /// Somebody else votes or speaks for the identity, and does not share our store.
+    /// Another process uses the identity, and does not share this node's store.
     Twin,
     TakenMeanwhile,
-    /// It took too long from the claim to the first signature.
+    /// The node could not vote within `takeover_deadline` of its claim.
     TooLong,
     StoreUnavailable,
     Unresolved,
@@ -34,6 +33,10 @@ pub enum RefusalKind {
 }
 
 impl RefusalKind {
+    pub(crate) fn because(self, reason: impl Into<String>, remedy: &'static str) -> RoleRefusal {
+        RoleRefusal { kind: self, reason: reason.into(), remedy }
+    }
+
     /// Returns the exit status that reports this refusal.
     pub fn exit_status(self) -> ExitStatus {
         match self {
@@ -41,21 +44,13 @@ impl RefusalKind {
             Self::StoreUnavailable => ExitStatus::StoreLost,
             Self::Unresolved | Self::TooLong => ExitStatus::TimedOut,
             Self::Twin => ExitStatus::Twin,
-            Self::Busy
-            | Self::NotCaughtUp
-            | Self::WrongVoteAccount
-            | Self::NoAuthorizedVoter
-            | Self::NoRecord
-            | Self::Quarantined
-            | Self::WrongStore
-            | Self::TakenMeanwhile
-            | Self::Stopping => ExitStatus::Refused,
+            _ => ExitStatus::Refused,
         }
     }
 }
 
 impl fmt::Display for RoleRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "refused: {}; {}", self.reason, self.remedy)
+        write!(f, "{}; {}", self.reason, self.remedy)
     }
 }

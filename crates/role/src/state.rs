@@ -48,10 +48,7 @@ pub struct Transition {
 
 impl fmt::Display for Transition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "role {} -> {}", self.from, self.to)?;
-        if let Some(term) = self.term {
-            write!(f, " (term {term})")?;
-        }
-        write!(f, ": {}", self.why)
+        let term = self.term.map_or(String::new(), |term| format!(" (term {term})"));
+        write!(f, "role {} -> {}{term}: {}", self.from, self.to, self.why)
     }
 }

@@ -2,7 +2,8 @@
 
 use {
     crate::{
-        chain::{self, Chain},
+        chain,
+        chain::Chain,
         event::Event,
         fiber::Fiber,
         keys::{identity_key, next_identity_key, standby_key, voter_key},
@@ -21,8 +22,9 @@ use {
     tandem_failover::{AutoSetup, Consensus, LeaderDriver, RoleDriver, TowerDriver, VotorDriver},
     tandem_fence::records::Preference,
     tandem_identity::{BlockSigner, Keyring},
+    tandem_monitor::owner::AutoConfig,
     tandem_producer::{Leader, tower::WindowConfig},
-    tandem_role::{Config, Machine, OnRestart, auto::AutoConfig, event::RequestId},
+    tandem_role::{Config, Machine, OnRestart, event::RequestId},
     tandem_types::{Block, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, UnixMillis},
     tandem_vote::ClockReadings,
 };

@@ -11,7 +11,8 @@ use {
     },
     std::time::Duration,
     tandem_fence::records::Preference,
-    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, auto::AutoConfig, config::LISTEN_SLOTS},
+    tandem_monitor::owner::AutoConfig,
+    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, config::LISTEN_SLOTS},
     tandem_types::Slot,
 };
 

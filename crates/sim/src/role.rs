@@ -4,7 +4,8 @@ mod effects;
 
 use {
     crate::{
-        chain::{self, Chain},
+        chain,
+        chain::Chain,
         event::NodeEvent,
         messages::{BACKGROUND, FiberInput, ProducerInput, RoleInput, lane_of},
         node::{Host, Spec, wall},
@@ -21,13 +22,13 @@ use {
     },
     tandem_fence::kv::WatchEvent,
     tandem_identity::Permit,
+    tandem_monitor::vote_log::BlockSample,
     tandem_role::{
         ExitStatus,
         event::{
             Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, RequestId, RoleRefusal, TowerSource,
             Transition,
         },
-        vote_log::BlockSample,
     },
     tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},

@@ -14,7 +14,7 @@ use {
         records::{OwnerRecord, Preference},
     },
     tandem_identity::Keyring,
-    tandem_role::vote_log::{BlockSample, VoteLog},
+    tandem_monitor::vote_log::{BlockSample, VoteLog},
     tandem_status::{
         NodeStatus, PairLink,
         check::{

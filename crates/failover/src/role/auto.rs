@@ -10,8 +10,8 @@ use {
         hints::{HoldRecord, PresenceRecord, ReleaseCause, SharedHealth},
         protocol::PairActivity,
     },
+    tandem_monitor::owner::{AutoConfig, HEARTBEAT_EVERY, Monitor, Observation, StoreLatency},
     tandem_role::{
-        auto::{AutoConfig, HEARTBEAT_EVERY, Monitor, Observation, StoreLatency},
         event::{Candidate, Event, OwnerHeartbeat, RoleState},
         policy::{Decision, Wait},
     },

@@ -15,7 +15,7 @@ use {
     },
     tandem_genesis::{ARCHIVE_FILE, Genesis, NewClusterMarker},
     tandem_ledger::{Blockstore, BlockstoreError, BlockstoreReader, Limit, Options},
-    tandem_role::catch_up::Cluster,
+    tandem_monitor::catch_up::Cluster,
     tandem_types::Slot,
     tokio::runtime::Runtime,
 };

@@ -12,7 +12,7 @@ use {
     tandem_env::{BlockingSender, exit::Failure},
     tandem_fence::Keys,
     tandem_identity::Keyring,
-    tandem_role::auto::AutoConfig,
+    tandem_monitor::owner::AutoConfig,
     tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signer},
     zeroize::Zeroizing,
 };

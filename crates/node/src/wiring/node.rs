@@ -24,9 +24,9 @@ use {
     tandem_failover::Consensus,
     tandem_identity::Keyring,
     tandem_ledger::BlockstoreReader,
+    tandem_monitor::catch_up::Cluster,
     tandem_net::TpuIdentity,
     tandem_node_state::{NodeState, NodeStateSetup},
-    tandem_role::catch_up::Cluster,
     tandem_types::Keypair,
 };
 

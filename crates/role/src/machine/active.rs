@@ -1,19 +1,10 @@
 //! An ACTIVE owner votes and leads, and asks the store whenever it has a reason to doubt that it still may.
 
-use {
-    super::{Machine, State, step_down::Loss, twin},
-    crate::{
-        ExitStatus,
-        event::{Effect, RefusalKind, RequestId, RoleState, StoreFacts},
-    },
-    tandem_fence::{hints::ReleaseCause, protocol::describe_owner, records::OwnerRecord},
-    tandem_types::{MonoTime, Pubkey, Slot, Term},
-};
+use super::*;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ActiveOwner {
     pub term: Term,
-    pub identity: Pubkey,
     pub last_vote: Option<Slot>,
     /// Votes up to this slot belong to earlier owners.
     pub inherited_until: Option<Slot>,
@@ -22,9 +13,7 @@ pub(super) struct ActiveOwner {
     pub doubt: Option<StopCause>,
     pub alarmed_at: Option<MonoTime>,
     /// Counts the decisions in a row whose vote was not sent.
-    unsent: u32,
-    /// An operator has asked for the identity that this node believes to own.
-    pub request: Option<RequestId>,
+    pub unsent: u32,
 }
 
 /// A reason to stop that would also be explained by another machine's claim.
@@ -36,38 +25,19 @@ pub(super) enum StopCause {
     Twin { slot: Slot, has_voter_stopped: bool },
 }
 
-impl ActiveOwner {
-    /// Creates the state of an owner that has just become active.
-    pub fn new(term: Term, identity: Pubkey, last_vote: Option<Slot>, inherited_until: Option<Slot>) -> Self {
-        Self {
-            term,
-            identity,
-            last_vote,
-            inherited_until,
-            must_announce: false,
-            doubt: None,
-            alarmed_at: None,
-            unsent: 0,
-            request: None,
-        }
-    }
-}
-
 impl Machine {
     pub(super) fn vote_recorded(&mut self, slot: Slot) {
         let slot = Some(slot);
-        self.seen.last_vote = self.seen.last_vote.max(slot);
-        match &mut self.state {
-            State::Active(active) => active.last_vote = active.last_vote.max(slot),
-            State::StepDown(down) => down.last_vote = down.last_vote.max(slot),
-            _ => {}
+        self.store.seen.last_vote = self.store.seen.last_vote.max(slot);
+        if let State::Active(active) = &mut self.state {
+            active.last_vote = active.last_vote.max(slot);
         }
-        self.successor.iter_mut().for_each(|it| it.last_vote = it.last_vote.max(slot));
+        self.store.successor.iter_mut().for_each(|it| it.last_vote = it.last_vote.max(slot));
     }
 
     pub(super) fn vote_sent(&mut self) {
         if let State::Active(active) = &mut self.state {
-            active.unsent = 0;
+            (active.unsent, self.store.failures) = (0, 0);
         }
     }
 
@@ -76,31 +46,25 @@ impl Machine {
         let State::Active(active) = &mut self.state else { return };
         active.unsent += 1;
         if active.unsent >= UNSENT_MAX {
-            let reason = format!(
+            self.give_up(&format!(
                 "{UNSENT_MAX} votes in a row could not be sent: {error}; see `validator authorized-voter` and \
                  `failover plan`, then `set-identity` on the machine that can vote"
-            );
-            let end = Self::end_after_loss(self.config.on_identity_loss, ExitStatus::Refused, &reason);
-            self.step_down(self.config.intent_deadline, end, ReleaseCause::Failure, &reason);
+            ));
         }
+    }
+
+    pub(super) fn give_up(&mut self, reason: &str) {
+        let end = End::after_loss(self.config.on_identity_loss, ExitStatus::Refused, reason);
+        self.step_down(self.config.intent_deadline, end, ReleaseCause::Failure, reason);
     }
 
     /// The voter has stopped, so an owner that stayed ACTIVE would look alive and never vote again.
     pub(super) fn history_unusable(&mut self, mut reason: String, safe_from: Option<Slot>) {
         reason.extend(safe_from.map(|slot| format!(" (voting is safe again from slot {slot})")));
-        self.cancel_takeover(RefusalKind::Quarantined, &reason);
+        self.cancel_takeover(RefusalKind::Quarantined.because(&reason, RECOVER));
         if let State::Active(active) = &mut self.state {
             active.doubt = Some(StopCause::History(reason));
             self.read_store();
-        }
-    }
-
-    /// Handles a hint about the owner record. Believing a wrong one costs a moment of liveness, and never safety.
-    pub(super) fn owner_changed(&mut self, owner: Option<&OwnerRecord>) {
-        match owner {
-            Some(record) if Some(record.term) > self.term() => self.fenced(owner, &describe_owner(owner)),
-            None if matches!(self.state, State::Active(_)) => _ = self.read_store(),
-            Some(_) | None => {}
         }
     }
 
@@ -116,9 +80,10 @@ impl Machine {
     }
 
     pub(super) fn active_read(&mut self, facts: &StoreFacts) {
-        let (true, State::Active(active)) = (self.confirm_term(facts), &mut self.state) else { return };
+        let is_confirmed = self.role() == RoleState::Active && self.confirm_term(facts);
+        let (true, State::Active(active)) = (is_confirmed, &mut self.state) else { return };
         match active.doubt.take() {
-            Some(StopCause::History(reason)) => return self.store_quarantined(&reason),
+            Some(StopCause::History(why)) => return self.stop_at_once(Loss::Quarantined, &format!("{why}; {RECOVER}")),
             Some(StopCause::Twin { slot, has_voter_stopped }) if has_voter_stopped || facts.last_vote < Some(slot) => {
                 return self.stop_at_once(Loss::Twin, &twin::with_remedy(&twin::voted(slot)));
             }
@@ -126,9 +91,8 @@ impl Machine {
             None => {}
         }
         let State::Active(active) = &mut self.state else { return };
-        let (request, term, last_vote) = (active.request.take(), active.term, active.last_vote);
-        let must_announce = std::mem::take(&mut active.must_announce);
-        self.reply(request, RoleState::Active, term, last_vote);
+        let (must_announce, last_vote) = (std::mem::take(&mut active.must_announce), active.last_vote);
+        self.answer_takeover(Ok(self.report(last_vote)));
         self.out.extend(must_announce.then_some(Effect::Reannounce));
         // The watch may have missed the request, or reported it before this node was ACTIVE.
         facts.intent.iter().for_each(|intent| self.intent_seen(intent));
@@ -140,15 +104,10 @@ impl Machine {
             Some(StopCause::History(reason)) => reason,
             Some(StopCause::Twin { slot, .. }) => twin::voted(slot),
             None => {
-                let request = active.request.take();
                 let reason =
                     format!("this node is ACTIVE as far as it knows, but the store does not confirm it: {error}");
-                return self.refuse(
-                    request,
-                    RefusalKind::StoreUnavailable,
-                    &reason,
-                    "see `failover status`; nothing was changed",
-                );
+                let remedy = "see `failover status`; nothing was changed";
+                return self.answer_takeover(Err(RefusalKind::StoreUnavailable.because(reason, remedy)));
             }
         };
         self.stop_at_once(Loss::StoreLost, &format!("{doubt}, and the store does not tell why: {error}"));

@@ -1,39 +1,12 @@
 //! Lists everything that forbids a claim. These checks change nothing, so a refused node stays as it was.
 
 use {
-    super::{Machine, State},
-    crate::event::{Candidate, FileFacts, RefusalKind, StoreFacts},
-    std::fmt,
-    tandem_types::{Pubkey, Slot},
+    super::*,
+    tandem_coordination::facts::{FileFacts, SEALED},
 };
 
-/// A reason not to claim, with what the operator can do about it.
-pub(super) struct Objection {
-    pub kind: RefusalKind,
-    pub reason: String,
-    pub remedy: &'static str,
-}
-
-impl Objection {
-    /// Creates an objection with its reason and the operator's remedy.
-    pub fn new(kind: RefusalKind, reason: impl Into<String>, remedy: &'static str) -> Self {
-        Self { kind, reason: reason.into(), remedy }
-    }
-
-    fn no_voter() -> Self {
-        let remedy = "add it with `authorized-voter add` (`validator doctor` says which); nothing was claimed";
-        Self::new(RefusalKind::NoAuthorizedVoter, "no key given to this node may vote for its vote account now", remedy)
-    }
-}
-
-impl fmt::Display for Objection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; {}", self.reason, self.remedy)
-    }
-}
-
 /// Returns why the vote account at the root does not accept this identity's votes.
-pub(super) fn vote_account_objection(identity: &Pubkey, candidate: &Candidate) -> Option<Objection> {
+pub(super) fn vote_account_objection(identity: &Pubkey, candidate: &Candidate) -> Option<RoleRefusal> {
     let root = candidate.root;
     let (reason, remedy) = match (candidate.vote_account, candidate.vote_account_node) {
         (None, _) => (
@@ -58,7 +31,7 @@ pub(super) fn vote_account_objection(identity: &Pubkey, candidate: &Candidate) -
              --no-check-vote-account; nothing was claimed",
         ),
     };
-    Some(Objection::new(RefusalKind::WrongVoteAccount, reason, remedy))
+    Some(RefusalKind::WrongVoteAccount.because(reason, remedy))
 }
 
 impl Machine {
@@ -67,7 +40,8 @@ impl Machine {
         self.chain.slots_behind <= self.config.caught_up_slots_max
     }
 
-    pub(super) fn is_caught_up(&self) -> bool {
+    /// Returns true if this node follows the cluster closely enough to vote.
+    pub fn is_caught_up(&self) -> bool {
         let chain = &self.chain;
         let owner = chain.owner.filter(|owner| self.term().is_none_or(|term| owner.term > term));
         // If the owner sees blocks finalized and this node does not, this node is the one that is cut off.
@@ -78,13 +52,13 @@ impl Machine {
     }
 
     /// Returns why this node could not vote for `identity`, whatever the store holds.
-    pub(super) fn node_objection(&self, identity: &Pubkey, candidate: &Candidate) -> Option<Objection> {
+    pub fn node_objection(&self, identity: &Pubkey, candidate: &Candidate) -> Option<RoleRefusal> {
         vote_account_objection(identity, candidate)
-            .or_else(|| (!candidate.authorized_voter_held).then(Objection::no_voter))
+            .or_else(|| (!candidate.authorized_voter_held).then(no_voter))
             .or_else(|| (!self.is_caught_up()).then(|| self.not_caught_up()))
     }
 
-    fn not_caught_up(&self) -> Objection {
+    fn not_caught_up(&self) -> RoleRefusal {
         let behind = match self.chain.slots_behind {
             u64::MAX => "the cluster's tip is not known yet".to_owned(),
             slots => format!("{slots} slots behind"),
@@ -95,92 +69,71 @@ impl Machine {
             format!("; the owner is at slot {}{finality}, this node at {}", owner.tip, self.chain.tip)
         });
         let reason = format!("this node has not caught up: {behind}, root {root}{owner}");
-        Objection::new(
-            RefusalKind::NotCaughtUp,
-            reason,
-            "wait until `catchup` reports 0 and ask again; nothing was claimed",
-        )
+        RefusalKind::NotCaughtUp.because(reason, "wait until `catchup` reports 0 and ask again; nothing was claimed")
     }
 
-    /// Returns what in the store forbids a claim. `known_vote` is the newest vote that was known before the read.
-    pub(super) fn store_objection(
-        &self,
-        facts: &StoreFacts,
-        candidate: &Candidate,
-        require_tower: bool,
-        known_vote: Option<Slot>,
-    ) -> Option<Objection> {
-        if require_tower && !facts.has_record && !facts.has_earlier_chain && self.file_objection(facts).is_none() {
+    /// Returns what in the store forbids a claim. `voted` is the newest vote that was known before the read.
+    pub fn store_objection(&self, facts: &StoreFacts, node: &Candidate, voted: Option<Slot>) -> Option<RoleRefusal> {
+        let is_unused = !facts.has_record && !facts.has_earlier_chain;
+        if let Err(reason) = &facts.directives {
+            return Some(RefusalKind::WrongStore.because(reason, "nothing was claimed"));
+        } else if self.requires_tower() && is_unused && self.file_objection(facts).is_none() {
             let reason = "the store has no votes of this identity on record";
-            return Some(Objection::new(RefusalKind::TowerMissing, reason, COPY_HISTORY));
-        }
-        if let Some(objection) = self.history_objection(facts, known_vote) {
+            return Some(RefusalKind::TowerMissing.because(reason, COPY_HISTORY));
+        } else if let Some(objection) = self.history_objection(facts, voted) {
             return Some(objection);
-        }
-        if let Some(reason) = self.unknown_history().filter(|_| !facts.has_record) {
-            return Some(Objection::new(RefusalKind::NoRecord, reason, LISTEN));
+        } else if let Some(reason) = self.unknown_history().filter(|_| !facts.has_record) {
+            return Some(RefusalKind::NoRecord.because(reason, LISTEN));
         }
         // If an epoch's first slots are skipped, the votes reach that epoch before the tip does.
-        if candidate.voter_held_until.is_some_and(|last| facts.last_vote >= Some(last)) {
-            return Some(Objection::no_voter());
+        if node.voter_held_until.is_some_and(|last| facts.last_vote >= Some(last)) {
+            return Some(no_voter());
         }
         let tip = self.chain.tip;
         let vote = facts.builds_on.filter(|vote| *vote > tip.saturating_add(self.config.caught_up_slots_max))?;
         let reason = format!("the tower's last vote is for slot {vote}, this node has replayed to {tip}");
         let remedy = "wait until this node has caught up and ask again; nothing was claimed";
-        Some(Objection::new(RefusalKind::NotCaughtUp, reason, remedy))
+        Some(RefusalKind::NotCaughtUp.because(reason, remedy))
     }
 
     /// Returns why the store and the ledger's vote file cannot be the identity's complete vote history.
-    pub(super) fn history_objection(&self, facts: &StoreFacts, known_vote: Option<Slot>) -> Option<Objection> {
-        let quarantine = |remedy| move |reason: String| Objection::new(RefusalKind::Quarantined, reason, remedy);
-        self.file_objection(facts)
-            .or_else(|| self.missing_history(facts.has_record, known_vote).map(quarantine(ADOPT)))
-            .or_else(|| {
-                self.outdated_history(facts.has_record, facts.last_vote, known_vote).map(quarantine(BRING_NEWER))
-            })
+    pub(super) fn history_objection(&self, facts: &StoreFacts, known_vote: Option<Slot>) -> Option<RoleRefusal> {
+        self.file_objection(facts).or_else(|| self.lost_votes(facts.has_record, facts.last_vote, known_vote))
     }
 
-    fn file_objection(&self, facts: &StoreFacts) -> Option<Objection> {
+    fn file_objection(&self, facts: &StoreFacts) -> Option<RoleRefusal> {
         let (reason, remedy) = match &facts.file {
             _ if facts.is_sealed => (SEALED, "nothing was claimed"),
             FileFacts::Nothing | FileFacts::Adds { .. } => return None,
             FileFacts::Outdated(_) if !facts.has_record && self.may_adopt() => return None,
             FileFacts::Outdated(reason) | FileFacts::Unusable(reason) => (reason.as_str(), COPY_AGAIN),
         };
-        Some(Objection::new(RefusalKind::Quarantined, reason, remedy))
+        Some(RefusalKind::Quarantined.because(reason, remedy))
     }
 
     /// Returns true if the operator allows a claim without a vote history, although the identity has voted.
     fn may_adopt(&self) -> bool {
-        let is_asked = matches!(&self.state, State::Attempt(attempt) if attempt.may_adopt);
-        self.config.adopt_chain_tower || self.seen.is_loss_accepted || is_asked
+        let is_asked = self.commands.takeover.is_some_and(|request| request.may_adopt);
+        self.config.adopt_chain_tower || self.store.seen.is_loss_accepted || is_asked
     }
 
-    /// An empty store for an identity that has voted is new, lost or wrong. Only an operator knows which.
-    pub(super) fn missing_history(&self, has_record: bool, known_vote: Option<Slot>) -> Option<String> {
-        let slot = known_vote.filter(|_| !has_record && !self.may_adopt() && self.seen.last_vote.is_none())?;
-        Some(format!("the store has no record, but this identity has voted up to slot {slot}"))
-    }
-
-    /// The store must hold the newest vote that is known from anywhere (I6).
-    pub(super) fn outdated_history(
-        &self,
-        has_record: bool,
-        last_vote: Option<Slot>,
-        known_vote: Option<Slot>,
-    ) -> Option<String> {
-        if !has_record {
-            let slot = self.seen.last_vote?;
-            return Some(format!(
-                "the store has lost its tower: one whose last vote was for slot {slot} was there before"
-            ));
-        }
-        let known = known_vote.filter(|known| last_vote < Some(*known))?;
-        let found = last_vote.map_or("has no vote".to_string(), |vote| format!("ends with slot {vote}"));
-        Some(format!(
-            "the store's tower {found}, but this identity has voted for slot {known}: the store is older than the chain"
-        ))
+    /// Returns an objection unless the store's `last` vote covers the newest one that is `known` from anywhere (I6).
+    pub(super) fn lost_votes(&self, has_record: bool, last: Option<Slot>, known: Option<Slot>) -> Option<RoleRefusal> {
+        let reason = if has_record {
+            let slot = known.filter(|_| last < known)?;
+            let found = last.map_or("has no vote".to_string(), |vote| format!("ends with slot {vote}"));
+            format!(
+                "the store's tower {found}, but this identity has voted for slot {slot}: the store is older than \
+                 the chain"
+            )
+        } else if let Some(slot) = self.store.seen.last_vote {
+            format!("the store has lost its tower: one whose last vote was for slot {slot} was there before")
+        } else {
+            // An empty store for an identity that has voted is new, lost or wrong. Only an operator knows which.
+            let reason = format!("the store has no record, but this identity has voted up to slot {}", known?);
+            return (!self.may_adopt()).then(|| RefusalKind::Quarantined.because(reason, ADOPT));
+        };
+        Some(RefusalKind::Quarantined.because(reason, BRING_NEWER))
     }
 
     /// Returns why the cluster cannot stand in for a missing vote history. A cluster that waits for this identity looks
@@ -188,15 +141,14 @@ impl Machine {
     pub(super) fn unknown_history(&self) -> Option<&'static str> {
         let chain = &self.chain;
         let goes_on = chain.root_advancing && !chain.is_indispensable || !chain.under_alpenglow;
-        if self.is_new_cluster() || self.seen.is_loss_accepted {
+        if self.is_new_cluster() || self.store.seen.is_loss_accepted {
             None
         } else if self.has_unknown_block() && !goes_on {
             Some("the store has no record of this identity, and there is a block that it has made")
         } else if chain.is_silent {
-            Some("the store has no record of this identity, and nobody has said where the cluster is")
+            Some("the store has no record of this identity, and no peer has reported the cluster's tip")
         } else {
-            (!goes_on)
-                .then_some("the store has no record of this identity, and the cluster makes no block final without it")
+            (!goes_on).then_some("the store has no record of this identity, and no block is finalized without it")
         }
     }
 
@@ -207,15 +159,17 @@ impl Machine {
 
     /// A block that was not claimed in this store was made by a process that has probably voted too.
     fn has_unknown_block(&self) -> bool {
-        self.chain.own_block > self.watermark
+        self.chain.own_block > self.store.seen.watermark
     }
 }
 
-/// Says why nothing may be claimed in a sealed store.
-pub const SEALED: &str = "the vote store is sealed, because the identity has moved to another validator; when that one \
-    has stopped voting, `validator vote-history unseal` lifts the seal";
+fn no_voter() -> RoleRefusal {
+    let remedy = "add it with `authorized-voter add` (`validator doctor` says which); nothing was claimed";
+    RefusalKind::NoAuthorizedVoter.because("no key given to this node may vote for its vote account now", remedy)
+}
 
-pub(super) const RECOVER: &str =
+/// The remedy for a quarantined store.
+pub const RECOVER: &str =
     "no vote is signed with this store; `failover recover` shows the slot from which voting is safe again";
 
 const COPY_HISTORY: &str = "copy its vote history or tower file into the ledger folder (or use `validator vote-history \
@@ -232,5 +186,5 @@ const ADOPT: &str = "copy vote_history-<identity>.bin (tower-1_9-<identity>.bin 
 const BRING_NEWER: &str = "if another validator voted last, copy its vote history or tower file into the ledger folder \
     and repeat set-identity; otherwise `failover recover` shows the slot from which voting is safe again";
 
-const LISTEN: &str = "a vote now could contradict an earlier one; it claims by itself once others make blocks final; \
+const LISTEN: &str = "a vote now could contradict an earlier one; it claims by itself once others finalize blocks; \
     if the cluster waits for it, bring its store back, or see `failover recover`; nothing was claimed";

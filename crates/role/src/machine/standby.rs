@@ -1,111 +1,170 @@
-//! An idle standby reads the store from time to time, and keeps track of whether that store can be trusted.
+//! The standby's loop, which is the only path to a claim: it reads the store, asks the policy, and begins an attempt.
 
 use {
-    super::{
-        Machine, State,
-        attempt::Trigger,
-        objections::{Objection, RECOVER},
-        step_down::Loss,
-    },
-    crate::{
-        ExitStatus,
-        config::ConfiguredRole,
-        event::RefusalKind,
-        policy::{Interruption, Reason},
-    },
-    tandem_fence::records::OwnerRecord,
+    super::*,
+    attempt::Step,
+    tandem_monitor::observation::{Condition, OwnerEvidence},
 };
 
 impl Machine {
-    pub(super) fn standby_chain(&mut self) {
-        let State::Standby = self.state else { return };
-        self.follow_vote_account();
-        let Some(identity) = self.identity else { return };
-        let reclaims = self.is_starting && self.config.role == ConfiguredRole::Primary && self.now >= self.retry_at;
-        if !reclaims || !self.is_caught_up() {
-            self.poll_at.get_or_insert(self.now + self.config.standby_poll);
+    /// Serves the operator's command if there is one, and otherwise follows the policy. `is_fresh` says that the store
+    /// has just been read.
+    pub(super) fn stand_by(&mut self, is_fresh: bool) {
+        if !self.is_standing_by() || self.serve_takeover() || self.serve_silence() || self.now < self.store.retry_at {
             return;
         }
-        let candidate = self.chain.candidate;
-        let Some(objection) = self.node_objection(&identity, &candidate) else {
-            self.logged_objection = None;
-            return self.begin_attempt(identity, Trigger::Policy(Reason::Restart, None), None);
+        let Some(identity) = self.identity.filter(|_| !self.store.is_opening) else { return };
+        // A primary's start ends with an attempt, even if that only reports why it stands by.
+        let must_report = self.is_starting && self.config.role == ConfiguredRole::Primary;
+        let reason = match self.decide() {
+            Decision::Claim(reason) | Decision::Ask(reason) => reason,
+            Decision::Wait(Wait::HoldDown | Wait::Unreadable) => return,
+            Decision::Wait(_) if must_report => Reason::Restart,
+            Decision::Wait(_) => return self.is_starting &= !is_fresh,
         };
-        self.log_objection(&objection);
-        // An account that does not exist can still be created. One that belongs to another identity is a mistake.
-        if [candidate.vote_account_node, candidate.node_at_tip].iter().all(|node| node.is_some_and(|it| it != identity))
-        {
-            self.exit_now(ExitStatus::Refused, objection.to_string());
+        let (candidate, is_distrusted) = (self.chain.candidate, self.quarantine().is_some() && !must_report);
+        if self.observed.lacks_identity_key || is_distrusted || !self.is_caught_up() {
+            return;
         }
-    }
-
-    pub(super) fn standby_timer(&mut self) {
-        if self.is_standing_by() && self.poll_at.is_some_and(|at| self.now >= at) {
-            self.poll_at = Some(self.now + self.config.standby_poll);
-            match self.identity.filter(|_| self.opening.is_none()) {
-                Some(identity) if self.open_error.is_some() => self.open_store_of(identity),
-                Some(_) => _ = self.read_store(),
-                None => {}
+        if let Some(objection) = self.node_objection(&identity, &candidate) {
+            self.log_once(&objection.to_string());
+            // An account that does not exist can still be created. One that belongs to another identity is a mistake.
+            if must_report
+                && candidate.vote_account_node.and(candidate.node_at_tip).is_some()
+                && !candidate.names(&identity)
+            {
+                self.exit_now(ExitStatus::Refused, objection.to_string());
             }
+            return;
+        }
+        self.out.extend(reason.is_automatic().then_some(Effect::Promotion));
+        // The probe that has found the owner dead has also confirmed its term, so the last poll is as good as a read.
+        self.begin_attempt(identity, Some(reason), is_fresh || reason == Reason::OwnerSilent);
+    }
+
+    /// Returns what the policy wants, by the latest read of the store and the monitor's evidence.
+    pub fn decide(&self) -> Decision {
+        let Some((facts, _)) = &self.store.facts else { return Decision::Wait(Wait::NotRead) };
+        let record = facts.owner.as_ref();
+        let evidence = record.and_then(|record| self.evidence(record));
+        decide(&Situation {
+            config: &self.config,
+            owner: record.map_or(Owner::Nobody, |record| self.identify(record)),
+            release: record.and_then(legacy::release_cause).map(|it| evidence.and_then(|it| it.release).unwrap_or(it)),
+            directives: facts.directives.as_ref().ok(),
+            is_starting: self.is_starting,
+            observed: Observation { owner: evidence, ..self.observed },
+        })
+    }
+
+    /// Returns the monitor's evidence if it is about this owner. It does not watch the owners of other identities.
+    pub(super) fn evidence(&self, record: &OwnerRecord) -> Option<OwnerEvidence> {
+        self.observed.owner.filter(|seen| seen.term == record.term && record.moved_to.is_none())
+    }
+
+    pub(super) fn identify(&self, record: &OwnerRecord) -> Owner {
+        let is_namesake = record.host == self.config.host;
+        // A copied ledger lists the runs of the machine that it came from, so the name must match too.
+        let is_listed = is_namesake && self.dead_runs.contains(&record.instance);
+        let has_ended = record.released || self.config.store_is_exclusive || record.moved_to.is_some();
+        match (self.store.last_term, self.evidence(record)) {
+            (Some((term, why, at)), _) if (term, self.instance) == (record.term, record.instance) => {
+                Owner::ThisProcess(why, self.now.since(at))
+            }
+            _ if record.instance == self.instance => Owner::ThisProcess(Interruption::ClaimUnanswered, Duration::ZERO),
+            _ if record.machine.as_ref().map_or(is_listed, |_| record.machine == self.machine_id) => Owner::EarlierRun,
+            _ if self.store.successor.as_ref().is_some_and(|it| it.term == record.term) => Owner::Successor,
+            // The machine's id is lost with its ledger folder, and another machine can have the same name.
+            (_, seen) if is_namesake && (has_ended || seen.is_some_and(|it| it.is_dead)) => Owner::EarlierRun,
+            (_, seen) if is_namesake && seen.is_none_or(|it| it.heard_at.is_none()) => Owner::Namesake,
+            _ => Owner::Other(record.preference),
         }
     }
 
-    pub(super) fn standby_owner_changed(&mut self, owner: Option<&OwnerRecord>) {
-        self.seen.term = owner.map_or(self.seen.term, |owner| owner.term.max(self.seen.term));
-        let may_resume = self.is_claim_unresolved || matches!(self.last_term, Some((_, Interruption::StoreLost, _)));
-        if self.is_standing_by() && may_resume {
-            self.poll_at = Some(self.now);
+    /// Returns true if this node waits for something that the owner does, or fails to do.
+    pub fn watches_owner(&self) -> bool {
+        match &self.state {
+            State::Attempt(attempt) => matches!(attempt.step, Step::Asking | Step::AwaitingRelease),
+            State::StepDown(_) => self.store.successor.is_some(),
+            _ => self.is_standing_by() && self.identity.is_some(),
         }
-        self.attempt_owner_changed();
+    }
+
+    pub(super) fn poll_store(&mut self) {
+        if !self.watches_owner() || self.store.is_reading || self.store.is_opening {
+            return self.store.poll_at = None;
+        }
+        // The watch reports a release. A poll that is in flight then delays the claim, so a slow store gets fewer.
+        let interval = match self.state {
+            State::Attempt(_) => self.config.release_poll + 4 * self.observed.latency,
+            _ if self.store.successor.is_some() || self.commands.answer_by.is_some() => 4 * self.config.release_poll,
+            _ => self.config.standby_poll,
+        };
+        if self.now >= *self.store.poll_at.get_or_insert(self.now + interval) {
+            self.read_store();
+        }
+    }
+
+    /// Reads the store, or first opens it if that has failed before.
+    pub(super) fn read_store(&mut self) {
+        let Some(identity) = self.identity.filter(|_| !self.store.is_opening) else { return };
+        if self.store.has_open_failed {
+            return self.open_store_of(identity);
+        }
+        let read = ReadId(self.store.read.0.0 + 1);
+        (self.store.read, self.store.is_reading, self.store.poll_at) = ((read, self.newest_known_vote()), true, None);
+        self.out.push(Effect::ReadStore { read });
+    }
+
+    pub(super) fn store_read(&mut self, read: ReadId, stored: StoreFacts) {
+        let facts = self.remember(stored);
+        if read == self.store.read.0 {
+            self.check_history(&facts);
+            self.note_silence(&facts);
+            (self.store.facts, self.store.is_reading) = (Some((facts.clone(), self.store.read.1)), false);
+            self.note_successor(&facts);
+            self.attempt_read();
+        }
+        self.takeover_read(&facts);
+        self.active_read(&facts);
+    }
+
+    /// Remembers the store's own content, because a file may be removed. Returns the facts with that file merged.
+    pub(super) fn remember(&mut self, facts: StoreFacts) -> StoreFacts {
+        let last_vote = self.store.seen.last_vote.max(facts.last_vote);
+        self.store.seen = SeenState { last_vote, watermark: facts.watermark, is_loss_accepted: facts.accepted };
+        let owner = facts.owner.as_ref().map(|owner| (owner.term, owner.released));
+        self.store.newest_owner = self.store.newest_owner.max(owner.unwrap_or_default());
+        facts.after_merge()
+    }
+
+    /// Handles a hint about the owner record. Believing a wrong one costs a moment of liveness, and never safety.
+    pub(super) fn owner_changed(&mut self, owner: Option<&OwnerRecord>) {
+        match owner {
+            Some(new) if self.term().is_some_and(|term| new.term > term) => self.fenced(owner, &describe_owner(owner)),
+            Some(new) => self.note_owner((new.term, new.released)),
+            None if self.role() == RoleState::Active || self.store.poll_at.is_some() => self.read_store(),
+            None => {}
+        }
+    }
+
+    pub(super) fn note_observation(&mut self, observed: Observation) {
+        self.observed = observed;
+        observed.owner.into_iter().for_each(|it| self.note_owner((it.term, it.condition == Condition::Released)));
+    }
+
+    fn note_owner(&mut self, owner: (Term, bool)) {
+        if owner > self.store.newest_owner && self.watches_owner() {
+            self.store.newest_owner = owner;
+            self.read_store();
+        }
     }
 
     /// Logs why this node does not claim by itself, once for each cause.
-    pub(super) fn log_objection(&mut self, objection: &Objection) {
-        let cause = Some((objection.kind, self.chain.candidate.vote_account_node));
-        if objection.kind != RefusalKind::NotCaughtUp && self.logged_objection != cause {
-            self.logged_objection = cause;
-            self.enter(State::Standby, &objection.to_string());
-        }
-    }
-
-    /// Returns why the store is not trusted.
-    pub fn quarantine(&self) -> Option<&str> {
-        self.quarantine.as_deref()
-    }
-
-    /// Returns the quarantine that an operator must hear of. A hot spare's own store is always behind the chain while
-    /// the other machine votes, and that is no fault: the vote history arrives with the switch.
-    pub fn reported_quarantine(&self) -> Option<&str> {
-        let is_spare = self.config.role == ConfiguredRole::Secondary || self.has_stepped_down;
-        self.quarantine().filter(|_| !(is_spare && self.config.store_is_exclusive && self.is_behind_chain))
-    }
-
-    /// Stops whatever relies on a store that contradicts what this node has seen.
-    pub(super) fn store_quarantined(&mut self, reason: &str) {
-        match self.state {
-            State::Attempt(_) => self.fail_attempt(Objection::new(RefusalKind::Quarantined, reason, RECOVER)),
-            State::Takeover(_) => self.cancel_takeover(RefusalKind::Quarantined, reason),
-            _ => self.stop_at_once(Loss::Quarantined, &format!("{reason}; {RECOVER}")),
-        }
-    }
-
-    /// Notes where the cluster was when the quarantine began. A node that is far behind cannot tell that yet.
-    pub(super) fn track_quarantine(&mut self) {
-        if self.quarantine.is_none() {
-            self.quarantined_at = None;
-        } else if self.chain.tip > 0 && self.is_near_the_tip() {
-            self.quarantined_at.get_or_insert(self.highest_tip.max(self.chain.tip + self.chain.slots_behind));
-        }
-    }
-
-    /// Ends the quarantine because an operator has accepted the store. A primary then waits for `set-identity`.
-    pub(super) fn end_quarantine(&mut self, is_loss_accepted: bool) {
-        (self.quarantine, self.read.answer) = (None, None);
-        if is_loss_accepted {
-            (self.seen.last_vote, self.seen.is_loss_accepted) = (None, true);
-        }
-        if self.is_standing_by() {
-            self.poll_at = Some(self.now);
+    pub(super) fn log_once(&mut self, why: &str) {
+        let cause = why.replace(|letter: char| letter.is_ascii_digit(), "");
+        if std::mem::replace(&mut self.store.logged, cause) != self.store.logged {
+            self.enter(State::Standby, why);
         }
     }
 }

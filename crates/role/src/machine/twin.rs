@@ -4,20 +4,7 @@
 //! A node with a file store cannot tell who is right, and exits as agave does. With etcd the rightful owner raises an
 //! alarm and goes on, unless the twin is ahead of the store: then its next vote could contradict one of the twin's.
 
-use {
-    super::{
-        Machine, State,
-        active::StopCause,
-        step_down::{End, Loss},
-    },
-    crate::{
-        ExitStatus,
-        config::ConfiguredRole,
-        event::{Effect, RefusalKind, StoreFacts},
-    },
-    std::time::Duration,
-    tandem_types::Slot,
-};
+use {super::*, active::StopCause};
 
 /// A vote that a new owner has seen before its first signature, and that is not in its vote history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -67,9 +54,7 @@ impl Machine {
     }
 
     pub(super) fn takeover_read(&mut self, facts: &StoreFacts) {
-        if let Some(vote) = self.unexplained_vote()
-            && self.confirm_term(facts)
-        {
+        if let Some(vote) = self.unexplained_vote().filter(|_| self.confirm_term(facts)) {
             self.yield_to(vote);
         }
     }
@@ -77,7 +62,7 @@ impl Machine {
     pub(super) fn takeover_unavailable(&mut self, error: &str) {
         if let Some(ForeignVote { slot, .. }) = self.unexplained_vote() {
             let reason = format!("somebody has voted for slot {slot}, and the store does not tell who: {error}");
-            self.cancel_takeover(RefusalKind::TakenMeanwhile, &reason);
+            self.cancel_takeover(RefusalKind::TakenMeanwhile.because(reason, step_down::ASK_AGAIN));
         }
     }
 
@@ -91,11 +76,11 @@ impl Machine {
             return self.yield_to_twin(&voted(slot));
         }
         let reason = format!("a vote of this identity for slot {slot} turned up, newer than the tower");
-        self.cancel_takeover(RefusalKind::Quarantined, &reason);
+        self.cancel_takeover(RefusalKind::Quarantined.because(reason, RECOVER));
     }
 
     fn yield_to_twin(&mut self, evidence: &str) {
-        self.cancel_takeover(RefusalKind::Twin, evidence);
+        self.cancel_takeover(RefusalKind::Twin.because(evidence, REMEDY));
         let State::StepDown(down) = &mut self.state else { return };
         if self.config.store_is_exclusive {
             down.end = End::Exit(ExitStatus::Twin, with_remedy(evidence));
@@ -123,7 +108,7 @@ impl Machine {
             }
             _ if !self.config.store_is_exclusive || !is_alive => {}
             State::Standby | State::Attempt(_) if self.config.role == ConfiguredRole::Primary => {
-                self.refuse(self.attempt_request(), RefusalKind::Twin, evidence, REMEDY);
+                self.answer_takeover(Err(RefusalKind::Twin.because(evidence, REMEDY)));
                 self.exit_now(ExitStatus::Twin, with_remedy(evidence));
             }
             State::Takeover(_) => self.yield_to_twin(evidence),

@@ -8,7 +8,7 @@ use {
         problem::{Problem, ProblemKind},
     },
     std::time::Duration,
-    tandem_role::vote_log::Votes,
+    tandem_monitor::vote_log::Votes,
     tandem_types::{Slot, UnixMillis},
 };
 

@@ -7,7 +7,7 @@ use {
         problem::ProblemKind,
     },
     std::time::Duration,
-    tandem_role::vote_log::Votes,
+    tandem_monitor::vote_log::Votes,
 };
 
 pub(super) fn check(evidence: &Evidence) -> Check {

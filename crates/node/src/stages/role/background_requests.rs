@@ -10,7 +10,7 @@ use {
     tandem_etcd::EtcdKv,
     tandem_failover::{AutoSetup, BackgroundRequest},
     tandem_fence::Keys,
-    tandem_role::auto::AutoConfig,
+    tandem_monitor::owner::AutoConfig,
     tandem_types::{InstanceId, Pubkey},
 };
 

@@ -8,11 +8,9 @@ use {
     tandem_bank::Bank,
     tandem_bls::BlsSecretKey,
     tandem_identity::Keyring,
+    tandem_monitor::catch_up::{CatchUp, Cluster, ClusterSample, Start},
     tandem_node_state::NodeState,
-    tandem_role::{
-        catch_up::{CatchUp, Cluster, ClusterSample, Start},
-        event::{Candidate, ChainStatus, LeaderSchedule, OwnerHeartbeat},
-    },
+    tandem_role::event::{Candidate, ChainStatus, LeaderSchedule, OwnerHeartbeat},
     tandem_types::{BlockKey, Hash, Keypair, MonoTime, Pubkey, Signer, Slot},
 };
 

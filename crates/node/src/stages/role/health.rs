@@ -7,7 +7,7 @@ use {
     std::sync::Arc,
     tandem_admin::health_watch::{HealthWatch, LEADER_SLOTS_KEPT, Observation, StoreView, VoterKeys},
     tandem_bank::Bank,
-    tandem_role::vote_log::{BlockSample, Votes},
+    tandem_monitor::vote_log::{BlockSample, Votes},
     tandem_status::{NodeStatus, health::evidence::LeaderSlot},
     tandem_types::{MonoTime, Pubkey, Slot},
 };

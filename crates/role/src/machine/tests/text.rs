@@ -6,7 +6,6 @@ mod words;
 
 use {
     crate::{
-        auto::{Condition, Observation},
         event::{
             Candidate, ChainStatus, ClaimFacts, Effect, Event, LeaderSchedule, NodeIdentity, OwnerHeartbeat, ReadId,
             RefusalKind, RequestId, SetIdentity, StoreCall,
@@ -18,6 +17,7 @@ use {
     node::machine,
     std::{collections::BTreeSet, time::Duration},
     tandem_fence::{hints::ReleaseCause, records::IntentRecord},
+    tandem_monitor::owner::{Condition, Observation},
     tandem_types::{InstanceId, MonoTime, Pubkey, Term},
     words::Words,
 };

@@ -30,7 +30,7 @@ fn stage(world: &World, inbox: Rx<RoleInput>, run: InstanceId) -> RoleStage {
         keyring: world.keyring.clone(),
         role_sender: world.writers.role.blocking(),
         tls: TpuIdentity::new(&leader()),
-        chain: ChainWatch::new(tandem_role::catch_up::Cluster::Begun, 0),
+        chain: ChainWatch::new(tandem_monitor::catch_up::Cluster::Begun, 0),
         store_name: "a store".to_owned(),
         shared_store: None,
         watch_identity: Box::new(|_| Ok(None)),

@@ -103,7 +103,7 @@ impl Case {
             keyring: world.keyring.clone(),
             role_sender: world.writers.role.blocking(),
             tls: TpuIdentity::new(&Keypair::new()),
-            chain: ChainWatch::new(tandem_role::catch_up::Cluster::Begun, 0),
+            chain: ChainWatch::new(tandem_monitor::catch_up::Cluster::Begun, 0),
             store_name: "test store".into(),
             shared_store: None,
             watch_identity: Box::new(|_| Ok(None)),

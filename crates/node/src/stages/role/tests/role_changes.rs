@@ -64,7 +64,7 @@ impl Bench {
             keyring: world.keyring.clone(),
             role_sender: world.writers.role.blocking(),
             tls: tls.clone(),
-            chain: ChainWatch::new(tandem_role::catch_up::Cluster::Begun, 0),
+            chain: ChainWatch::new(tandem_monitor::catch_up::Cluster::Begun, 0),
             store_name: "a test".into(),
             shared_store: None,
             watch_identity: Box::new(|_| Ok(None)),

@@ -1,20 +1,18 @@
-//! Watches the owner for automatic failover. It gathers evidence from the store and from the chain, and leaves the
-//! decision to [`crate::policy`].
+//! Watches the identity's owner, by evidence from the store and from the chain. It runs on every machine with a shared
+//! store, and is the only judge of whether an owner is dead. `--failover off` merely limits who acts on that.
 
-mod latency;
-mod observation;
-mod silence;
+mod heartbeat_timer;
 #[cfg(test)]
 mod tests;
 
-pub use {
-    latency::StoreLatency,
-    observation::{Condition, Observation},
-};
-
 use {
-    crate::{event::ChainStatus, vote_log::VoteLog},
-    silence::Silence,
+    crate::{
+        chain::ChainStatus,
+        observation::{Condition, OwnerEvidence},
+        rewards::RewardComparison,
+        vote_log::{BlockSample, FIRST_VOTE_SLOTS, VoteLog},
+    },
+    heartbeat_timer::HeartbeatTimer,
     std::{collections::VecDeque, time::Duration},
     tandem_fence::{
         hints::{HeartbeatRecord, ReleaseCause},
@@ -22,6 +20,7 @@ use {
         protocol::PairActivity,
         records::OwnerRecord,
     },
+    tandem_role::event::ChainStatus,
     tandem_types::{InstanceId, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
 
@@ -45,9 +44,11 @@ pub const PRIORITY_MAX: u8 = 10;
 /// Gathers the evidence about the owner, also while this machine is the owner.
 #[derive(Debug)]
 pub struct Monitor {
-    config: AutoConfig,
+    /// This process.
+    instance: InstanceId,
+    pub rewards: RewardComparison,
     owner: Option<Owner>,
-    silence: Silence,
+    timer: HeartbeatTimer,
     hold_down_until: MonoTime,
     tip: Slot,
     tip_moved_at: MonoTime,
@@ -78,6 +79,8 @@ struct Owner {
     lag: Option<Lag>,
     /// Missing votes in the blocks up to this slot are not held against the owner.
     judged_after: Slot,
+    /// The limit that `judged_after` would have if the owner's own late heartbeats were no excuse.
+    compared_after: Slot,
     have_votes_counted: bool,
     has_failed: bool,
     condition: (Condition, MonoTime),
@@ -93,18 +96,19 @@ struct Lag {
 }
 
 impl Monitor {
-    /// Starts watching. The hold-down begins now.
-    pub fn new(config: AutoConfig, now: MonoTime) -> Self {
+    /// Starts watching for the process `instance`, with the `turn` of its priority. The hold-down begins now.
+    pub fn new(instance: InstanceId, turn: Duration, now: MonoTime) -> Self {
         Self {
             owner: None,
-            silence: Silence::new(config.turn, now),
+            timer: HeartbeatTimer::new(turn, now),
             hold_down_until: now + HOLD_DOWN,
             tip: 0,
             tip_moved_at: now,
             newest_vote: (0, now),
             failed_terms: 0,
             promotions: VecDeque::new(),
-            config,
+            instance,
+            rewards: RewardComparison::default(),
         }
     }
 
@@ -114,14 +118,16 @@ impl Monitor {
             if let Some(last) = &self.owner {
                 self.failed_terms += u32::from(last.has_failed && !last.have_votes_counted);
                 self.hold_down_until = now;
+                let was_relieved = legacy::handover_cause(record).or(last.release) == Some(ReleaseCause::Failure);
+                self.rewards.end_term(now, last.record.instance == self.instance, was_relieved);
             }
             self.owner = Some(Owner::new(now, record, revision, self.tip));
-            self.silence.owner_changed(now);
+            self.timer.owner_changed(now);
         }
         let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == record.term) else { return };
         if record.released {
             owner.record = record.clone();
-            owner.release = owner.release.or(record.ended.as_deref().map(ReleaseCause::parse));
+            owner.release = owner.release.or(record.ended.as_ref().and(legacy::release_cause(record)));
         }
     }
 
@@ -137,14 +143,14 @@ impl Monitor {
         if let Some(owner) = self.owner.as_mut().filter(|owner| revision > owner.newest_write) {
             (owner.newest_write, owner.slot_at_write) = (revision, self.tip.max(self.newest_vote.0));
             (owner.probed_vote, self.hold_down_until) = (None, self.hold_down_until.min(now));
-            self.silence.note_alive(now);
+            self.timer.note_alive(now);
         }
     }
 
     /// Notes whether the pair's link to a process works.
     pub fn note_link(&mut self, peer: InstanceId, is_up: bool) {
         if self.owner.as_ref().is_some_and(|owner| owner.record.instance == peer) {
-            self.silence.set_link(is_up);
+            self.timer.set_link(is_up);
         }
     }
 
@@ -178,19 +184,29 @@ impl Monitor {
 
     /// Notes the answer to a probe that was sent at `asked`, or `None` if the store did not answer in time.
     pub fn note_probe(&mut self, asked: MonoTime, now: MonoTime, pulse: Option<&PairActivity>) {
-        let Some(pulse) = pulse else { return self.silence.failed(now) };
-        self.silence.answered(asked, now);
+        let Some(pulse) = pulse else { return self.timer.failed(now) };
+        self.timer.answered(asked, now);
         self.note_read(now, pulse);
         self.owner.iter_mut().for_each(|owner| owner.probed_heartbeat = pulse.heartbeat_revision);
         // The watch does not show Alpenglow votes, so only a change between two probes proves that one is new.
         let before = self.owner.as_mut().and_then(|owner| owner.probed_vote.replace(pulse.vote_revision));
         if before.is_some_and(|before| pulse.vote_revision > before) {
-            self.silence.note_alive(now);
+            self.timer.note_alive(now);
         }
         // Versions up to 0.2.0 stop their heartbeat when the cluster halts, but go on renewing their presence.
-        let is_present = self.owner.as_ref().is_some_and(|owner| owner.is_present) && !self.silence.is_link_lost();
+        let is_present = self.owner.as_ref().is_some_and(|owner| owner.is_present) && !self.timer.is_link_lost();
         if is_present && now.since(self.tip_moved_at) >= HALTED_AFTER {
-            self.silence.restart(now);
+            self.timer.restart(now);
+        }
+    }
+
+    /// Notes a confirmed block, unless its reward says nothing about the owner.
+    pub fn note_block(&mut self, block: &BlockSample) {
+        let is_fair = |owner: &Owner| block.slot > owner.compared_after + FIRST_VOTE_SLOTS && block.can_count;
+        if let (Some(is_rewarded), false) = (block.is_rewarded, block.is_own)
+            && self.owner.as_ref().is_some_and(is_fair)
+        {
+            self.rewards.note(block.leader, is_rewarded);
         }
     }
 
@@ -204,13 +220,17 @@ impl Monitor {
         if vote > self.newest_vote.0 {
             self.newest_vote = (vote, now);
         }
-        self.silence.latency = latency;
+        self.timer.latency = latency;
         let Some(owner) = &mut self.owner else { return };
         // Votes that were lost in a halt, or in a silence that is over, say nothing about the owner's next ones.
         // Nor do the old blocks that this machine replays while it catches up.
         let is_catching_up = chain.slots_behind > VOTES_AHEAD_MAX;
-        if !owner.is_active || is_catching_up || was_halted || self.silence.is_noticeable(now) {
+        let is_excused = !owner.is_active || is_catching_up || was_halted;
+        if is_excused || self.timer.is_noticeable(now) {
             owner.judged_after = owner.judged_after.max(chain.tip);
+            if is_excused || owner.record.released || !self.timer.is_store_sound() {
+                owner.compared_after = owner.judged_after;
+            }
         }
         let votes = votes.summary(owner.judged_after);
         if votes.mostly_counted() {
@@ -228,7 +248,7 @@ impl Monitor {
             Condition::Unknown
         } else if owner.record.released {
             Condition::Released
-        } else if self.silence.is_long_enough() {
+        } else if self.timer.is_long_enough() {
             let (vote, seen_at) = self.newest_vote;
             let is_new = vote > owner.slot_at_write + VOTES_AHEAD_MAX && now.since(seen_at) < VOTE_GAP_MAX;
             if is_new { Condition::VotesWithoutStore } else { Condition::Dead }
@@ -236,7 +256,9 @@ impl Monitor {
             Condition::Behind
         } else if votes.are_lost || stalls_cluster && owner.is_active && now.since(owner.seen_at) >= HOLD_DOWN {
             Condition::LosesVotes
-        } else if owner.loses_blocks && !self.silence.failed_lately(now) {
+        } else if self.rewards.would_do_better(now) {
+            Condition::LosesRewards
+        } else if owner.loses_blocks && !self.timer.failed_lately(now) {
             Condition::LosesBlocks
         } else {
             Condition::Works
@@ -247,23 +269,21 @@ impl Monitor {
         }
     }
 
-    /// Returns the owner record and the evidence as of the last update, once the store has shown an owner.
-    pub fn observe(&self, now: MonoTime, is_held: bool, is_unfit: bool) -> Option<(&OwnerRecord, Observation)> {
-        let owner = self.owner.as_ref()?;
-        let observation = Observation {
+    /// Returns the evidence as of the last update, once the store has shown an owner.
+    pub fn observe(&self, now: MonoTime) -> Option<OwnerEvidence> {
+        self.owner.as_ref().map(|owner| OwnerEvidence {
             term: owner.record.term,
             condition: owner.condition.0,
             lasted: now.since(owner.condition.1),
             release: owner.release,
-            last_heartbeat: self.silence.is_link_lost().then_some(owner.probed_heartbeat),
+            is_dead: !owner.record.released && self.timer.has_stopped(),
+            heard_at: self.timer.heard_at(),
+            last_heartbeat: owner.probed_heartbeat,
+            is_link_lost: self.timer.is_link_lost(),
             failed_terms: self.failed_terms,
             promotions_left: self.promotions_left(now),
-            turn: self.config.turn,
-            store_answers: self.silence.store_answers(),
-            is_held,
-            is_unfit,
-        };
-        Some((&owner.record, observation))
+            store_answers: self.timer.store_answers(),
+        })
     }
 
     /// Describes what the owner has done to be replaced.
@@ -272,19 +292,22 @@ impl Monitor {
         match (owner.condition.0, owner.release) {
             (Condition::Dead, _) => format!(
                 "is taken for dead (it has written nothing for {} ms in which the store answered{})",
-                self.silence.counted().as_millis(),
-                if self.silence.is_link_lost() { ", and is gone from the pair's link" } else { "" }
+                self.timer.counted().as_millis(),
+                if self.timer.is_link_lost() { ", and is gone from the pair's link" } else { "" }
             ),
             (Condition::Behind, _) => format!("has fallen behind this machine, which is at slot {}", self.tip),
             (Condition::LosesVotes, _) => "runs, but its votes do not reach the chain".to_owned(),
+            (Condition::LosesRewards, _) => self.rewards.describe(),
             (Condition::LosesBlocks, _) => "reports that its blocks do not reach the chain".to_owned(),
             (_, Some(ReleaseCause::Failure)) => "gave up the identity without an operator's decision".to_owned(),
+            (_, Some(ReleaseCause::Exit)) => "has exited, and is not back after --failover-after-exit".to_owned(),
             _ => "released the identity for a machine that has not claimed it".to_owned(),
         }
     }
 
     /// Notes that this node promotes itself. Only the first attempt against an owner counts against the budget.
-    pub fn note_promotion(&mut self, now: MonoTime, seen: &Observation) {
+    pub fn note_promotion(&mut self, now: MonoTime) {
+        let Some(seen) = self.observe(now) else { return };
         self.promotions.retain(|(at, ..)| now.since(*at) < HOUR);
         if self.promotions.back().is_none_or(|(_, term, _)| *term != seen.term) {
             self.promotions.push_back((now, seen.term, seen.condition == Condition::Dead));
@@ -304,14 +327,14 @@ impl Monitor {
     /// Returns the owner's term if a probe is to be sent now. [`Self::note_probe`] takes the answer.
     pub fn probe_due(&mut self, now: MonoTime) -> Option<Term> {
         self.next_probe().filter(|at| *at <= now)?;
-        self.silence.sent(now);
+        self.timer.sent(now);
         Some(self.owner.as_ref()?.record.term)
     }
 
     fn next_probe(&self) -> Option<MonoTime> {
         let owner = self.owner.as_ref()?;
-        let is_settled = owner.record.released && owner.release.is_some() && self.silence.store_answers();
-        (!is_settled).then(|| self.silence.next_probe(owner.record.released))
+        let is_settled = owner.record.released && owner.release.is_some() && self.timer.store_answers();
+        (!is_settled).then(|| self.timer.next_probe(owner.record.released))
     }
 
     /// Returns when `probe_due` or `update` should be called next.
@@ -322,7 +345,7 @@ impl Monitor {
 
     /// Returns how long the owner has been silent while the store was answering.
     pub fn silent_for(&self) -> Option<Duration> {
-        self.owner.as_ref().filter(|owner| !owner.record.released).map(|_| self.silence.counted())
+        self.owner.as_ref().filter(|owner| !owner.record.released).map(|_| self.timer.counted())
     }
 }
 
@@ -341,6 +364,7 @@ impl Owner {
             loses_blocks: false,
             lag: None,
             judged_after: tip,
+            compared_after: tip,
             have_votes_counted: false,
             has_failed: false,
             condition: (Condition::Unknown, now),
@@ -362,4 +386,4 @@ const LAG_MIN: Duration = Duration::from_secs(2);
 const VOTES_AHEAD_MAX: Slot = 8;
 const VOTE_GAP_MAX: Duration = Duration::from_secs(4);
 const PROMOTIONS_PER_HOUR: usize = 3;
-const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);

@@ -2,13 +2,14 @@
 
 use {
     super::*,
-    crate::{event::LeaderSchedule, vote_log::BlockSample},
+    crate::vote_log::BlockSample,
     std::ops::Range,
     tandem_fence::{
         hints::{LEADER_SLOTS_LOST, PresenceRecord},
         kv::Versioned,
         records::Record,
     },
+    tandem_role::event::LeaderSchedule,
 };
 
 const SLOT_MS: u64 = 200;

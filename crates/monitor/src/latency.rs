@@ -12,20 +12,40 @@ impl StoreLatency {
     /// The largest latency that thresholds follow.
     pub const MAX: Duration = Duration::from_secs(1);
 
+    /// Creates a record whose first sample is `took`.
+    pub fn starting_with(took: Duration) -> Self {
+        Self { samples: [took].into() }
+    }
+
     /// Adds the duration of a successful call.
     pub fn note(&mut self, took: Duration) {
         if self.samples.len() == SAMPLES {
             self.samples.pop_front();
         }
-        self.samples.push_back(took.min(Self::MAX));
+        self.samples.push_back(took);
     }
 
     /// Returns the upper quartile, which ignores a hiccup. Two slow calls in a row raise the result at once.
     pub fn usual(&self) -> Duration {
         let Some(latest) = self.samples.iter().rev().take(2).min() else { return UNMEASURED };
-        let mut sorted: Vec<Duration> = self.samples.iter().copied().collect();
+        let sorted = self.sorted(SAMPLES / 2);
+        sorted[(sorted.len() - 1) * 3 / 4].max(*latest).min(Self::MAX)
+    }
+
+    /// Returns the duration of the slowest recent call.
+    pub fn recent_max(&self) -> Duration {
+        self.samples.iter().max().copied().unwrap_or_default()
+    }
+
+    /// Returns the median, once there are enough samples that one stall cannot skew it.
+    pub fn typical(&self) -> Option<Duration> {
+        (self.samples.len() >= SAMPLES / 4).then(|| self.sorted(SAMPLES)[self.samples.len() / 2])
+    }
+
+    fn sorted(&self, newest: usize) -> Vec<Duration> {
+        let mut sorted: Vec<Duration> = self.samples.iter().rev().take(newest).copied().collect();
         sorted.sort_unstable();
-        sorted[(sorted.len() - 1) * 3 / 4].max(*latest)
+        sorted
     }
 
     /// Returns how long a heartbeat or probe waits for one etcd member.
@@ -34,7 +54,7 @@ impl StoreLatency {
     }
 }
 
-const SAMPLES: usize = 16;
+const SAMPLES: usize = 32;
 /// Is assumed until the first call has been answered.
 const UNMEASURED: Duration = Duration::from_millis(300);
 

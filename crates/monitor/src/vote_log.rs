@@ -1,16 +1,25 @@
 //! Records which of the latest confirmed blocks contain a vote of the vote account. The health verdict, `/health`, the
 //! metrics and automatic failover all judge votes by this record.
 
-use {std::collections::VecDeque, tandem_types::Slot};
+use {
+    std::{
+        cmp::Reverse,
+        collections::{BTreeMap, BTreeSet, VecDeque},
+    },
+    tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
+};
 
 /// Describes the vote account's state in one confirmed block.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct BlockSample {
     pub slot: Slot,
+    pub leader: Pubkey,
     /// Is true if the identity itself made the block.
     pub is_own: bool,
     /// Is true if the block has a vote of the account: in its footer under Alpenglow, or as a transaction.
     pub has_vote: bool,
+    /// Whether the footer rewards a vote of the account, or `None` if it rewards nobody, as under Tower BFT.
+    pub is_rewarded: Option<bool>,
     /// The last slot that the account has voted for, as of this block.
     pub last_vote: Option<Slot>,
     pub is_alpenglow: bool,
@@ -52,6 +61,12 @@ pub struct VoteLog {
     other_leader_slot: Option<Slot>,
     /// The slot of the newest block in which no vote of the account could count.
     uncounted_slot: Slot,
+    /// The number of latest blocks in a row without a vote.
+    gap: usize,
+    /// The blocks of about the last ten minutes, and those of them without a vote. Outages are left out.
+    usual: (usize, usize),
+    /// For each leader whose latest blocks have no reward, their number and the newest one's slot.
+    omissions: BTreeMap<Pubkey, (usize, Slot)>,
 }
 
 impl VoteLog {
@@ -74,6 +89,45 @@ impl VoteLog {
             self.blocks.pop_front();
         }
         self.blocks.push_back(block);
+        self.note_omission(&block);
+        if !block.has_vote {
+            self.gap += 1;
+            return;
+        }
+        let gap = Some(std::mem::take(&mut self.gap)).filter(|gap| *gap < OUTAGE_BLOCKS).unwrap_or(0);
+        let (blocks, missing) = (self.usual.0 + gap + 1, self.usual.1 + gap);
+        self.usual = if blocks < USUAL_BLOCKS_MAX { (blocks, missing) } else { (blocks / 2, missing / 2) };
+    }
+
+    fn note_omission(&mut self, block: &BlockSample) {
+        if self.gap >= OUTAGE_BLOCKS || self.omissions.len() >= LEADERS_MAX {
+            self.omissions.clear();
+        }
+        let before = block.is_rewarded.and_then(|_| self.omissions.remove(&block.leader));
+        if block.is_rewarded == Some(false) && !block.is_own {
+            self.omissions.insert(block.leader, (before.map_or(1, |(count, _)| count + 1), block.slot));
+        }
+    }
+
+    /// Returns the leaders that have rewarded no vote in their last two windows, the one with the most misses first.
+    pub fn omitting_leaders(&self) -> Vec<Pubkey> {
+        let since = self.newest.map_or(0, |block| block.slot.saturating_sub(OMISSION_KEPT_SLOTS));
+        let is_omitting = |(count, slot): &(usize, Slot)| *count >= 2 * WINDOW && *slot >= since;
+        let mut leaders: Vec<_> = self.omissions.iter().filter(|(_, omission)| is_omitting(omission)).collect();
+        leaders.sort_by_key(|(_, (count, _))| Reverse(*count));
+        leaders.into_iter().map(|(leader, _)| *leader).collect()
+    }
+
+    /// Returns whether these blocks without a vote are too many to be chance, and are not just a few leaders' fault.
+    fn is_owners_fault<'a>(&self, missing: impl Iterator<Item = &'a BlockSample> + Clone) -> bool {
+        // Under Tower BFT a block without a vote is common, and the next vote makes up for it.
+        let is_alpenglow = self.newest.is_some_and(|block| block.is_alpenglow);
+        let rate = if is_alpenglow { self.usual.1 as f64 / self.usual.0.max(1) as f64 } else { 0.0 };
+        let most = BLOCKS_KEPT / WINDOW;
+        let windows = (LEADERS_MIN..most).find(|windows| rate.powi(*windows as i32) <= CHANCE_MAX).unwrap_or(most);
+        let all: BTreeSet<_> = self.blocks.iter().map(|block| block.leader).collect();
+        let omitting: BTreeSet<_> = missing.clone().map(|block| block.leader).collect();
+        all.len() == 1 || omitting.len() >= windows.min(all.len()) && missing.count() > WINDOW * (windows - 2)
     }
 
     /// Sums up the blocks. The current owner became active at slot `owner_since`, and is not blamed for earlier ones.
@@ -85,17 +139,17 @@ impl VoteLog {
         let is_recent = latest.clone().take(gap_max).any(|block| block.has_vote);
         let judged_after = owner_since.max(self.uncounted_slot).saturating_add(FIRST_VOTE_SLOTS);
         let judged = latest.take_while(|block| block.slot > judged_after);
-        let missing_in = |count| judged.clone().take(count).filter(|block| !block.has_vote).count();
+        let gap = judged.clone().take_while(|block| !block.has_vote);
+        let missing = judged.clone().filter(|block| !block.has_vote);
         let last_counted = judged.clone().find(|block| block.has_vote).map_or(judged_after, |block| block.slot);
         let is_gap_long = newest.slot.saturating_sub(last_counted) >= gap_max as Slot;
         Votes {
             recent: newest.last_vote.filter(|_| is_recent),
             judged: judged.clone().count(),
-            missing: missing_in(BLOCKS_KEPT),
-            // The later conditions find an owner that lands only a stray vote, or one leader window, now and then.
-            are_lost: is_gap_long && missing_in(gap_blocks_min) == gap_blocks_min
-                || missing_in(2 * gap_max) >= 2 * gap_max - 3
-                || missing_in(BLOCKS_KEPT) >= MISSING_FOR_HANDOVER,
+            missing: missing.clone().count(),
+            // The second condition finds an owner that lands only a stray vote, or one leader window, now and then.
+            are_lost: is_gap_long && gap.clone().count() >= gap_blocks_min && self.is_owners_fault(gap)
+                || missing.clone().count() >= MISSING_FOR_HANDOVER && self.is_owners_fault(missing),
         }
     }
 }
@@ -113,7 +167,19 @@ const TWO_LEADERS: usize = 5;
 /// A vote transaction lands sooner, but a leader that leaves it out is more common.
 const TOWER_GAP_MAX: usize = 12;
 /// A new owner has this many slots to get its first vote into a block.
-const FIRST_VOTE_SLOTS: Slot = 12;
+pub(crate) const FIRST_VOTE_SLOTS: Slot = 12;
+const WINDOW: usize = NUM_CONSECUTIVE_LEADER_SLOTS as usize;
+/// Votes are lost only if this many different leaders omit them, or all that there are.
+const LEADERS_MIN: usize = 3;
+/// The accepted chance that windows without a vote follow each other by accident. A day has 108,000 windows.
+const CHANCE_MAX: f64 = 1e-7;
+/// A gap of this many blocks is an outage, and says nothing about the leaders.
+const OUTAGE_BLOCKS: usize = 16;
+const USUAL_BLOCKS_MAX: usize = 4_096;
+/// A leader is named for an hour of 200 ms slots after its last block.
+const OMISSION_KEPT_SLOTS: Slot = 18_000;
+/// The most leaders that are remembered, which is twice the number that Alpenglow admits.
+pub(crate) const LEADERS_MAX: usize = 4_000;
 const SOLE_LEADER_SLOTS: Slot = 32;
 
 #[cfg(test)]
@@ -133,6 +199,7 @@ mod tests {
                 last_vote: Some(7),
                 is_alpenglow,
                 can_count: letter != '.',
+                ..BlockSample::default()
             });
         }
         log.summary(owner_since)
@@ -150,7 +217,7 @@ mod tests {
             ("+++----OOOO-", 0, true, true),
             ("+++OOOO-----", 0, true, true),
             ("+++OOOO----+", 0, true, false),
-            ("-----+-----+-----+", 0, true, true),
+            ("-----+-----+-----+-----+-----+", 0, true, true),
             ("----------------++++", 0, true, false),
             ("OOOO", 0, true, false),
             ("OOOOoooooooo", 0, false, true),
@@ -167,6 +234,36 @@ mod tests {
         let long = summary(&"++-".repeat(100), 0, true);
         assert_eq!((long.judged, long.missing), (BLOCKS_KEPT, 11));
         assert!(long.needs_warning() && long.mostly_counted());
+    }
+
+    /// Each letter is the window of one leader, and is lowercase if that window has no vote of ours.
+    fn log_of(windows: &str) -> VoteLog {
+        let (mut log, block) =
+            (VoteLog::default(), BlockSample { is_alpenglow: true, can_count: true, ..Default::default() });
+        for (slot, letter) in (100..).zip(windows.bytes().flat_map(|letter| [letter; WINDOW])) {
+            let (leader, has_vote) = ([letter.to_ascii_uppercase(); 32].into(), letter.is_ascii_uppercase());
+            log.note(BlockSample { slot, leader, has_vote, is_rewarded: Some(has_vote), ..block });
+        }
+        log
+    }
+
+    #[test]
+    fn a_few_deaf_leaders_are_named_and_are_not_the_owners_fault() {
+        for (windows, are_lost, named) in [
+            ("ABCDab", false, ""),
+            ("ABCDabc", true, ""),
+            ("AAAAbbb", false, "B"),
+            ("AABAba", true, ""),
+            ("AbAAcAbAcAcA", false, "CB"),
+            ("AbAAbAB", false, ""),
+            // Where misses are usual, three windows in a row are chance.
+            ("ABxCDEFGHIJxyz", false, "X"),
+            ("ABxCDEFGHIJabcdefgh", true, ""),
+        ] {
+            let log = log_of(windows);
+            let leaders: String = log.omitting_leaders().iter().map(|it| char::from(it.to_bytes()[0])).collect();
+            assert_eq!((log.summary(0).are_lost, leaders.as_str()), (are_lost, named), "{windows}");
+        }
     }
 
     #[test]

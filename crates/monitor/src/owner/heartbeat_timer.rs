@@ -7,7 +7,7 @@
 use {super::HEARTBEAT_EVERY, std::time::Duration, tandem_types::MonoTime};
 
 #[derive(Debug)]
-pub(super) struct Silence {
+pub(super) struct HeartbeatTimer {
     /// How much longer this standby waits because of its priority.
     turn: Duration,
     /// How many more writes of the owner prove that only the pair's link is broken. It is 0 while the link is up.
@@ -30,7 +30,7 @@ pub(super) struct Silence {
     has_heard: bool,
 }
 
-impl Silence {
+impl HeartbeatTimer {
     /// Starts counting at `now`, and adds `turn` to every threshold.
     pub fn new(turn: Duration, now: MonoTime) -> Self {
         Self {
@@ -139,18 +139,33 @@ impl Silence {
     /// and one more to reach the next. After a disturbance it may have to do so twice, and to get a new lease. A new
     /// owner needs a lease too. An owner that has also vanished from the pair's link may miss only one heartbeat,
     /// but the claim still fails if the next one comes first.
-    pub fn threshold(&self) -> Duration {
+    fn threshold(&self, turn: Duration) -> Duration {
         if self.is_link_lost() {
-            return self.turn + HEARTBEAT_EVERY + HEARTBEAT_JITTER;
+            return turn + HEARTBEAT_EVERY + HEARTBEAT_JITTER;
         }
-        let usual = self.turn + SILENCE_MIN + 3 * self.latency;
+        let usual = turn + SILENCE_MIN + 3 * self.latency;
         let is_recovering = self.disturbed_at.is_some_and(|at| self.heard_at < at + RECOVERS_FOR);
         if is_recovering || !self.has_heard { 2 * usual } else { usual }
     }
 
     /// Returns true if the confirmed silence has reached the threshold.
     pub fn is_long_enough(&self) -> bool {
-        self.counted() >= self.threshold()
+        self.counted() >= self.threshold(self.turn)
+    }
+
+    /// Returns true if the confirmed silence would suffice for a standby of the highest priority.
+    pub fn has_stopped(&self) -> bool {
+        self.counted() >= self.threshold(Duration::ZERO)
+    }
+
+    /// Returns when the owner's newest write after its claim was seen.
+    pub fn heard_at(&self) -> Option<MonoTime> {
+        self.has_heard.then_some(self.heard_at)
+    }
+
+    /// Returns true if probes show that the store works, so that a late heartbeat is the owner's own fault.
+    pub fn is_store_sound(&self) -> bool {
+        self.confirmed_at > self.heard_at && self.disturbed_at.is_none_or(|at| at < self.heard_at)
     }
 
     /// Returns when the next probe is due. Unless it `is_urgent`, there is none while heartbeats arrive on time.
@@ -164,7 +179,7 @@ impl Silence {
         }
         let next = next.max(self.heard_at + LATE_AFTER).max(self.probed_at);
         // The deciding probe is sent exactly at the threshold, and must not wait for the one before it.
-        let deciding = self.silent_since() + self.threshold();
+        let deciding = self.silent_since() + self.threshold(self.turn);
         if self.sent_at < deciding && next + self.latency > deciding { deciding } else { next }
     }
 }

@@ -1,0 +1,116 @@
+//! Handles `set-identity` to an unstaked key. This machine stops at once, but the command succeeds only when the store
+//! has the silence, because only then does it bind the other machines. It changes nothing beside a living owner.
+
+use {super::*, tandem_fence::agave_keys::is_agave};
+
+/// An operator's silence that this node has yet to record or confirm. The policy claims nothing meanwhile.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PendingSilence {
+    key: Pubkey,
+    asked_at: MonoTime,
+    /// Whether the operator had reason to take this machine for the owner.
+    was_owner: bool,
+    is_writing: bool,
+    pub is_recorded: bool,
+}
+
+impl Machine {
+    /// Returns true for an unstaked key. Any other standby refuses an unknown key, which may be meant as the identity.
+    pub(super) fn is_request_for_silence(&self, request: &SetIdentity) -> bool {
+        let is_other = self.is_last_owner() && Some(request.identity) != self.identity;
+        (is_other || request.identity == self.standby_identity) && !request.candidate.names(&request.identity)
+    }
+
+    fn is_last_owner(&self) -> bool {
+        let resumes = |(term, why, _)| term >= self.store.newest_owner.0 && why != Interruption::Stopped;
+        self.term().is_some() || self.store.last_term.is_some_and(resumes)
+    }
+
+    pub(super) fn begin_silence(&mut self, key: Pubkey) {
+        let reason = format!("an operator set the identity to {key}");
+        let overruled = RefusalKind::TakenMeanwhile.because(&reason, step_down::ASK_AGAIN);
+        let was_owner = self.is_last_owner() && self.store.successor.take().is_none();
+        let name = if key == self.standby_identity { NodeIdentity::Standby } else { NodeIdentity::StandbyAs(key) };
+        self.fail_attempt(overruled.clone());
+        self.answer_takeover(Err(overruled.clone()));
+        self.cancel_takeover_for(ReleaseCause::Silence, overruled);
+        self.step_down(self.config.intent_deadline, End::Standby(name), ReleaseCause::Silence, &reason);
+        self.follow_vote_account();
+        // Without a vote account there is no store, and nobody can vote.
+        let (asked_at, is_recorded) = (self.now, self.identity.is_none());
+        self.commands.silence = Some(PendingSilence { key, asked_at, was_owner, is_writing: false, is_recorded });
+        (self.store.facts, self.store.poll_at, self.is_starting) = (None, Some(self.now), false);
+        self.commands.has_stepped_down |= was_owner;
+    }
+
+    /// Records and confirms a pending silence. Returns false if there is none.
+    pub(super) fn serve_silence(&mut self) -> bool {
+        let Some(silence) = self.commands.silence else { return false };
+        if std::mem::replace(&mut self.standby_identity, silence.key) != silence.key {
+            self.out.push(Effect::SwitchNodeIdentity(NodeIdentity::StandbyAs(silence.key)));
+        }
+        // No other machine can use a file store, so there the command need not wait for it.
+        if silence.is_recorded || self.config.store_is_exclusive {
+            self.answer(&Ok(self.report(self.store.seen.last_vote)));
+        } else if self.commands.answer_by.is_some_and(|at| self.now >= at) {
+            self.answer(&Err(unrecorded("the vote store has not recorded that in time")));
+        }
+        self.commands.silence = if silence.is_recorded { None } else { self.record_silence(silence) };
+        true
+    }
+
+    /// Writes the silence if the latest read allows that. Returns what is left to do.
+    fn record_silence(&mut self, silence: PendingSilence) -> Option<PendingSilence> {
+        let Some((facts, _)) = self.store.facts.as_ref().filter(|_| !silence.is_writing) else { return Some(silence) };
+        // Once the command has ended, this machine only keeps its own term from going on.
+        if self.commands.waiting.is_empty() && !facts.owner.as_ref().is_some_and(|owner| self.is_this_machine(owner)) {
+            return None;
+        }
+        let mut claim = self.claim_order(facts, None);
+        if let Some(owner) = self.other_owner(facts) {
+            let (host, seen) = (owner.host.clone(), self.evidence(owner));
+            // The monitor cannot watch agave or another identity's owner, so those count as alive.
+            if is_agave(owner)
+                || owner.moved_to.is_some()
+                || seen.is_some_and(|it| it.heard_at > Some(silence.asked_at))
+            {
+                self.answer(
+                    &match silence.was_owner && legacy::handover_cause(owner) != Some(ReleaseCause::Handover) {
+                        true => Err(unrecorded(&format!("{host} has taken over before the vote store recorded that"))),
+                        false => Ok(HandoverReport { other_owner: Some(host), ..self.report(facts.last_vote) }),
+                    },
+                );
+                return None;
+            }
+            let Some(dead) = seen.filter(|seen| seen.is_dead) else { return Some(silence) };
+            claim.options.last_heartbeat = Some(dead.last_heartbeat);
+        }
+        claim.reason = format!("an operator set the identity to {}", silence.key);
+        self.out.push(Effect::WriteSilence(claim));
+        Some(PendingSilence { is_writing: true, ..silence })
+    }
+
+    pub(super) fn silence_written(&mut self, term: Option<Term>) {
+        if let Some(silence) = self.commands.silence.as_mut().filter(|silence| silence.is_writing) {
+            (silence.is_writing, silence.is_recorded, self.store.facts) = (false, term.is_some(), None);
+            self.store.newest_owner = self.store.newest_owner.max((term.unwrap_or_default(), true));
+        }
+    }
+
+    /// Ends this node's start if a silence is newer, because a start lifts only the silence that came before it.
+    pub(super) fn note_silence(&mut self, facts: &StoreFacts) {
+        let silence = facts.directives.as_ref().ok().and_then(|directives| directives.silence.as_ref());
+        let first = *self.store.first_silence.get_or_insert(silence.map(|silence| silence.id));
+        // The first read can come minutes after the start, so the wall clock decides for that time.
+        let age = silence.and_then(|silence| self.observed.wall_clock.0.checked_sub(silence.at.0));
+        self.is_starting &=
+            silence.is_none_or(|it| Some(it.id) == first) && age.is_none_or(|ms| ms >= self.now.as_millis());
+    }
+}
+
+fn unrecorded(cause: &str) -> RoleRefusal {
+    let reason = format!("this machine does not vote, but {cause}, so the pair may vote again");
+    let remedy = "start no other validator with this identity; see `failover status`, and repeat this command on the \
+                  machine that owns the identity";
+    RefusalKind::StoreUnavailable.because(reason, remedy)
+}
