@@ -38,8 +38,8 @@ pub struct DistanceArgs {
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=500))]
     pub windows: u16,
 
-    /// Handovers, kills or disturbances in each row [default: 20, but 50 disturbances, 10 cuts of the link, 30 power
-    /// cuts, and 8 for `mixed`]
+    /// Handovers, kills or disturbances in each row, and for each pause that a row reports [default: 20, but 50
+    /// disturbances, 10 cuts of the link, and 8 for `mixed`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub rounds: Option<u32>,
 
@@ -106,7 +106,7 @@ const ROWS: [(&str, Case); 27] = [
 
 const HANDOVERS: &[Incident] = &[Incident::Handover, Incident::HandoverInOwnWindow];
 const KILLS: &[Incident] = &[Incident::Kill, Incident::Kill, Incident::KillAfterHandover];
-/// The order of the simulated power cuts. Two of three hit the voting machine, which also runs etcd's leader.
+/// The order of the power cuts in own leader windows. Two of three hit the voting machine, which also runs etcd's leader.
 const POWER_CUTS: &[Incident] = {
     use Incident::{OwnerLosesPower as Owner, StandbyLosesPower as Standby, ThirdLosesPower as Third};
     &[Owner, Owner, Standby, Owner, Owner, Third]
@@ -164,9 +164,7 @@ fn measure(name: &str, case: Case, args: &DistanceArgs, testbed: &mut Option<Tes
         Case::Steady(round_trip_ms, leader) => steady::at_distance(bed, round_trip_ms, leader, windows),
         Case::VotePath => steady::vote_path(bed, windows),
         Case::Handovers(round_trip_ms) => handovers::planned(bed, round_trip_ms, rounds(20)),
-        Case::Pauses(_, incidents, aim_ms) => {
-            pauses::measure(bed, incidents, rounds(if incidents == POWER_CUTS { 30 } else { 20 }), aim_ms.into())
-        }
+        Case::Pauses(_, incidents, aim_ms) => pauses::measure(bed, incidents, rounds(20), aim_ms.into()),
         Case::LeaderAway(_, aim_ms) => {
             pauses::measure(bed, &[Incident::OwnerLosesPower, Incident::ThirdLosesPower], rounds(20), aim_ms.into())
         }

@@ -57,19 +57,67 @@ struct Round {
     chain: ChainCounts,
 }
 
-/// Measures how long voting pauses at each incident. The target `aim_ms` does not apply to crashes while leading.
-pub fn measure(bed: &mut Testbed, incidents: &[Incident], rounds: u32, aim_ms: f64) -> Result<Measurement, Failure> {
-    let mut done = Vec::new();
-    for (number, &incident) in (1..=rounds).zip(incidents.iter().cycle()) {
-        println!("  {number} of {rounds}: {incident:?}");
-        wait_until_steady(bed)?;
-        // The incidents fall on different moments of a leader window.
-        pause(Duration::from_millis(u64::from(number) * 337 % 800))?;
-        done.push(run_round(bed, incident)?);
+/// The rounds that make up one reported pause.
+struct Series {
+    /// The incidents that the rounds cause in turn.
+    incidents: Vec<Incident>,
+    /// Whether the incidents must hit or miss the failover pair's leader windows, if that matters.
+    in_own_window: Option<bool>,
+}
+
+impl Series {
+    fn all_of(incidents: &[Incident]) -> Vec<Self> {
+        let series = |incidents: &[Incident], in_own_window| Self { incidents: incidents.to_vec(), in_own_window };
+        let outside = match incidents[0] {
+            Incident::Nothing | Incident::Handover | Incident::HandoverInOwnWindow => {
+                return vec![series(incidents, None)];
+            }
+            Incident::VotesDropped => return vec![series(incidents, Some(false))],
+            Incident::Kill | Incident::KillAfterHandover => vec![series(incidents, Some(false))],
+            Incident::OwnerLosesPower | Incident::StandbyLosesPower | Incident::ThirdLosesPower => {
+                MACHINES.iter().filter(|it| incidents.contains(it)).map(|it| series(&[*it], Some(false))).collect()
+            }
+        };
+        outside.into_iter().chain([series(incidents, Some(true))]).collect()
     }
+
+    fn count(&self, rounds: &[Round]) -> usize {
+        let is_on_time = |round: &&Round| self.in_own_window.is_none_or(|wanted| wanted == round.in_own_window);
+        rounds.iter().filter(is_on_time).filter(|round| self.incidents.contains(&round.incident)).count()
+    }
+}
+
+/// Measures how long voting pauses at each incident, with at least `rounds` rounds for each reported pause. The target
+/// `aim_ms` does not apply to crashes while leading.
+pub fn measure(bed: &mut Testbed, incidents: &[Incident], rounds: u32, aim_ms: f64) -> Result<Measurement, Failure> {
+    let (all, rounds) = (Series::all_of(incidents), rounds as usize);
+    let (mut done, mut evaluated) = (Vec::<Round>::new(), 0);
+    for series in &all {
+        // Only the finalized chain shows whether a round has cost a leader window, and so belongs to another series.
+        for _ in 0..PASSES_MAX {
+            for number in series.count(&done)..rounds {
+                let incident = series.incidents[number % series.incidents.len()];
+                println!("  {} of {rounds}: {incident:?}", number + 1);
+                wait_until_steady(bed, done.last())?;
+                // The incidents fall on different moments of a leader window.
+                pause(Duration::from_millis(done.len() as u64 * 337 % 800))?;
+                done.push(run_round(bed, incident, series.in_own_window)?);
+            }
+            if evaluated == done.len() {
+                break;
+            }
+            evaluate(bed, &mut done[evaluated..])?;
+            evaluated = done.len();
+        }
+    }
+    Ok(summarize(&done, incidents, aim_ms))
+}
+
+/// Fills in the pause and the losses of each round, from the release logs and the finalized chain.
+fn evaluate(bed: &Testbed, rounds: &mut [Round]) -> Result<(), Failure> {
     let [owner, standby, voter] = [bed.owner, bed.standby(), VOTER_A].map(|node| sent_votes(bed, node));
     let (pair, voter) = ([owner?, standby?].concat(), voter?);
-    for round in &mut done {
+    for round in rounds {
         let is_dropped = |vote: &&Vote| {
             round.incident == Incident::VotesDropped && vote.node == round.owner && round.times.contains(&vote.at)
         };
@@ -79,7 +127,7 @@ pub fn measure(bed: &mut Testbed, incidents: &[Incident], rounds: u32, aim_ms: f
         // A lost window also delays the undisturbed voter, which would make the pause look shorter.
         round.in_own_window |= !round.chain.leader_slots_lost.is_empty();
     }
-    Ok(summarize(&done, incidents, aim_ms))
+    Ok(())
 }
 
 fn summarize(rounds: &[Round], incidents: &[Incident], aim_ms: f64) -> Measurement {
@@ -94,7 +142,7 @@ fn summarize(rounds: &[Round], incidents: &[Incident], aim_ms: f64) -> Measureme
     let text = |it: Spread| format!("p50 {:.0}, p90 {:.0}, max {:.0} ms ({})", it.p50, it.p90, it.max, it.count);
     let mut summary = format!("pause: {}", text(usual));
     let mut worst = usual.p90;
-    for machine in [Incident::OwnerLosesPower, Incident::StandbyLosesPower, Incident::ThirdLosesPower] {
+    for machine in MACHINES {
         let own = spread(&|round| round.incident == machine && !is_apart(round));
         summary.extend((own.count > 0).then(|| format!("; {machine:?}: {}", text(own))));
         worst = worst.max(own.p90);
@@ -106,29 +154,32 @@ fn summarize(rounds: &[Round], incidents: &[Incident], aim_ms: f64) -> Measureme
 }
 
 /// Waits until the identity's votes land, the standby is ready, and etcd's leader is on the intended machine.
-fn wait_until_steady(bed: &mut Testbed) -> Result<(), Failure> {
-    wait_until_armed(bed)?;
-    bed.cluster.wait_for_counted_vote(bed.owner, crate::harness::Slots(200))?;
-    if matches!(bed.setup, Setup::Machines { leader_follows_owner: false, .. }) {
-        return bed.etcd().move_leader(THIRD_MEMBER);
-    }
-    until("etcd's leader has moved to the owner", 2 * STEP_TIME_MAX, &mut [], || {
-        // Each look starts three processes, which would disturb the cluster.
-        pause(Duration::from_millis(500)).map_err(|failure| failure.what)?;
-        let leader = bed.etcd().leader().map_err(|failure| failure.what)?;
-        (leader == city_of(bed.owner)).then_some(()).ok_or_else(|| format!("member {leader} leads"))
+fn wait_until_steady(bed: &mut Testbed, last: Option<&Round>) -> Result<(), Failure> {
+    // Only the present owner can have voted for the last slot of the previous round.
+    let slot = last.map_or_else(|| bed.tip(), |round| Ok(round.chain.slots.end - NUM_CONSECUTIVE_LEADER_SLOTS))?;
+    let owner = bed.owner;
+    bed.cluster.until("the chain has a vote of the owner", |cluster| {
+        Ok((cluster.vote_account_of(owner)?["lastVote"].as_u64() >= Some(slot)).then_some(()))
     })?;
-    pause(SETTLE)
+    // The owner would move etcd's leader by itself, but only after some seconds.
+    let is_away = matches!(bed.setup, Setup::Machines { leader_follows_owner: false, .. });
+    let member = if is_away { THIRD_MEMBER } else { city_of(owner) };
+    if bed.etcd().leader().ok() != Some(member) {
+        bed.etcd().move_leader(member)?;
+        pause(SETTLE)?;
+    }
+    wait_until_armed(bed).map(drop)
 }
 
-fn run_round(bed: &mut Testbed, incident: Incident) -> Result<Round, Failure> {
-    match incident {
-        Incident::HandoverInOwnWindow => wait_for_own_window(bed)?,
-        Incident::KillAfterHandover => {
-            bed.take_over(bed.standby())?;
-            pause(Duration::from_secs(1))?;
-        }
-        _ => {}
+fn run_round(bed: &mut Testbed, incident: Incident, in_own_window: Option<bool>) -> Result<Round, Failure> {
+    if incident == Incident::KillAfterHandover {
+        bed.take_over(bed.standby())?;
+        pause(Duration::from_secs(1))?;
+    }
+    if incident == Incident::HandoverInOwnWindow {
+        wait_for_own_window(bed, 3)?;
+    } else if in_own_window == Some(true) {
+        wait_for_own_window(bed, 2)?;
     }
     let (owner, standby, tip, began) = (bed.owner, bed.standby(), bed.tip()?, unix_nanos());
     match incident {
@@ -166,12 +217,12 @@ fn run_round(bed: &mut Testbed, incident: Incident) -> Result<Round, Failure> {
     Ok(Round { incident, owner, times, in_own_window, pause_ms: 0.0, chain })
 }
 
-/// Waits until one of the failover pair's leader windows is in progress or at most two slots away.
-fn wait_for_own_window(bed: &Testbed) -> Result<(), Failure> {
+/// Waits until one of the failover pair's leader windows is in progress, or at most `lead` slots after the tip.
+fn wait_for_own_window(bed: &Testbed, lead: Slot) -> Result<(), Failure> {
     let next = bed.tip()? + NUM_CONSECUTIVE_LEADER_SLOTS;
     let own = bed.observer.leader_slots(next..next + 500)?;
     let first: Slot = *own.first().ok_or_else(|| Failure::failed("the pair has no leader slot soon"))?;
-    let wanted = first - 3 + unix_nanos() / 1_000 % 6;
+    let wanted = first - lead + unix_nanos() / 1_000 % (lead + 3);
     until("the pair's leader window has come", 2 * STEP_TIME_MAX, &mut [], || {
         bed.tip().ok().filter(|tip| *tip >= wanted).map(drop).ok_or_else(String::new)
     })
@@ -200,6 +251,9 @@ fn longest_gap<'a>(votes: impl Iterator<Item = &'a Vote>, times: &Range<u64>) ->
     gaps.map(|two| (two[1].at - two[0].at) as f64 / 1e6).reduce(f64::max).unwrap_or(f64::INFINITY)
 }
 
+const MACHINES: [Incident; 3] = [Incident::OwnerLosesPower, Incident::StandbyLosesPower, Incident::ThirdLosesPower];
+/// How often the missing rounds of a series are made up for.
+const PASSES_MAX: usize = 10;
 const SETTLE: Duration = Duration::from_secs(1);
 /// How far a node's Alpenglow vote port is above its gossip port, provided that no port in between was taken.
 const VOTE_PORT: u16 = 9;
@@ -207,6 +261,12 @@ const VOTE_PORT: u16 = 9;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_reported_pause_has_a_series_of_its_own() {
+        use crate::distance::{HANDOVERS, KILLS, POWER_CUTS};
+        assert_eq!([HANDOVERS, KILLS, POWER_CUTS].map(|incidents| Series::all_of(incidents).len()), [1, 2, 4]);
+    }
 
     #[test]
     fn a_repeated_vote_does_not_end_a_pause() {
