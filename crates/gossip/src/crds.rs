@@ -1,7 +1,7 @@
 //! The CRDS table, which holds one value per label, and its indexes.
 
 use {
-    crate::config::PURGED_MS,
+    crate::{config::PURGED_MS, wallclock::is_far_ahead},
     std::{
         collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
         ops::RangeInclusive,
@@ -67,7 +67,7 @@ impl Crds {
             Route::Push(from) => (1, Some(from)),
         };
         if let Some(known) = self.entries.get_mut(&label)
-            && !overrides(&value, &known.value)
+            && !overrides(&value, &known.value, now)
         {
             if known.value.hash() == value.hash() {
                 let before = known.pushes;
@@ -100,8 +100,8 @@ impl Crds {
     }
 
     /// Returns whether `insert` would accept `value`.
-    pub fn would_insert(&self, value: &CrdsValue) -> bool {
-        self.entries.get(&value.label()).is_none_or(|known| overrides(value, &known.value))
+    pub fn would_insert(&self, value: &CrdsValue, now: UnixMillis) -> bool {
+        self.entries.get(&value.label()).is_none_or(|known| overrides(value, &known.value, now))
     }
 
     /// Removes the value under `label`, and remembers its hash as purged.
@@ -199,6 +199,11 @@ impl Crds {
         self.purged.push_back((hash, now));
     }
 
+    /// Forgets the hashes of all dropped values, so that our pulls fetch those values again.
+    pub fn forget_purged(&mut self) {
+        self.purged.clear();
+    }
+
     /// Notes that `origin` is alive, which delays the expiry of all its values (crds.rs:update_record_timestamp).
     pub fn mark_alive(&mut self, origin: &Pubkey, now: UnixMillis) {
         if let Some(entry) = self.entries.get_mut(&Label { origin: *origin, kind: Kind::ContactInfo }) {
@@ -278,7 +283,11 @@ pub struct Bounds {
 
 /// Returns whether `new` replaces `old` (crds.rs:overrides). The later wallclock wins, and then the larger hash.
 /// Contact infos compare their outset first, so the later instance of an identity wins regardless of wallclocks.
-fn overrides(new: &CrdsValue, old: &CrdsValue) -> bool {
+fn overrides(new: &CrdsValue, old: &CrdsValue, now: UnixMillis) -> bool {
+    // Unlike in agave, a value from before the clock was set back does not block its successors.
+    if is_far_ahead(old.wallclock(), now) && !is_far_ahead(new.wallclock(), now) {
+        return true;
+    }
     if let (CrdsData::ContactInfo(new), CrdsData::ContactInfo(old)) = (new.data(), old.data())
         && let Some(answer) = new.overrides(old)
     {

@@ -16,9 +16,11 @@ mod machine;
 mod proof_assembler;
 mod received_cache;
 mod verified_cache;
+mod wallclock;
 
 pub use {
     config::Config,
     events::{Effect, Event, GossipVote, Publication, Reason, Signer},
     machine::Gossip,
+    wallclock::{WALLCLOCK_WINDOW_MS, next_wallclock},
 };

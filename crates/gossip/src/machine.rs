@@ -2,6 +2,7 @@
 //! requests (`serve`), timers (`timer`), and the values that this node publishes (`originate`).
 
 mod announce;
+mod clock_step;
 mod originate;
 mod receive;
 mod serve;
@@ -24,6 +25,7 @@ use {
         verified_cache::VerifiedCache,
     },
     announce::Announcement,
+    clock_step::OutsetState,
     rand::SeedableRng,
     rand_chacha::ChaChaRng,
     std::{
@@ -45,6 +47,7 @@ use {
 pub struct Gossip {
     config: Config,
     me: ContactInfo,
+    outset: OutsetState,
     /// Our former identities, each with its start time (`outset`), so that our own old contact infos are ignored.
     former: BTreeMap<Pubkey, u64>,
     stakes: Arc<HashMap<Pubkey, u64>>,
@@ -77,6 +80,8 @@ pub struct Gossip {
     elsewhere: Option<Twin>,
     /// The wall clock at the last event, which queries use as the current time.
     wall: UnixMillis,
+    /// The monotonic clock at the last event.
+    handled_at: Option<MonoTime>,
 }
 
 /// Another machine that has joined gossip with our identity after we did.
@@ -116,6 +121,7 @@ impl Gossip {
         Self {
             config,
             me: contact,
+            outset: OutsetState::default(),
             former: BTreeMap::new(),
             stakes: Arc::default(),
             any_stake: false,
@@ -150,6 +156,7 @@ impl Gossip {
             },
             elsewhere: None,
             wall: UnixMillis(0),
+            handled_at: None,
         }
     }
 
@@ -162,8 +169,8 @@ impl Gossip {
         signer: &dyn Signer,
         out: &mut Vec<Effect>,
     ) {
-        self.wall = wall;
         let mut step = Step { now, wall, signer, out };
+        self.note_time(&mut step);
         match event {
             Event::Packet { from, bytes } => self.handle_packet(&mut step, from, &bytes),
             Event::Timer => self.handle_timer(&mut step),

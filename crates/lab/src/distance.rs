@@ -106,7 +106,7 @@ const ROWS: [(&str, Case); 27] = [
 
 const HANDOVERS: &[Incident] = &[Incident::Handover, Incident::HandoverInOwnWindow];
 const KILLS: &[Incident] = &[Incident::Kill, Incident::Kill, Incident::KillAfterHandover];
-/// The order of the power cuts in own leader windows. Two of three hit the voting machine, which also runs etcd's leader.
+/// The order of the power cuts in own leader windows. Two of three hit the voting machine and etcd's leader.
 const POWER_CUTS: &[Incident] = {
     use Incident::{OwnerLosesPower as Owner, StandbyLosesPower as Standby, ThirdLosesPower as Third};
     &[Owner, Owner, Standby, Owner, Owner, Third]

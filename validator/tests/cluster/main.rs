@@ -4,6 +4,7 @@
 mod activation;
 mod automatic;
 mod clients;
+mod clock;
 mod configured_pair;
 mod crowd;
 mod failover;

@@ -1,8 +1,12 @@
 //! Publishes this node's own CRDS values, and handles a change of identity.
 
 use {
-    super::{Gossip, Step},
-    crate::{Effect, Publication, Reason, crds::Route},
+    super::{Gossip, OutsetState, Step},
+    crate::{
+        Effect, Publication, Reason,
+        crds::Route,
+        wallclock::{is_far_ahead, next_wallclock},
+    },
     std::{net::SocketAddr, sync::Arc},
     tandem_types::{Slot, UnixMillis, VersionedTransaction},
     tandem_wire::{
@@ -29,10 +33,14 @@ impl Gossip {
         if let Some(known) = self.table.contact(&contact.pubkey) {
             contact.outset = contact.outset.max(known.outset.saturating_add(1));
         }
+        if let Some(twin) = self.elsewhere.filter(|_| previous.pubkey == contact.pubkey) {
+            contact.outset = contact.outset.max(twin.outset.saturating_add(1));
+        }
         if contact.shred_version == 0 {
             contact.shred_version = previous.shred_version;
         }
         self.me = contact;
+        self.outset = OutsetState::default();
         self.epoch_slots = (0, Vec::new());
         self.elsewhere = None;
         self.renew_contact(step);
@@ -71,7 +79,9 @@ impl Gossip {
             return step.count(Reason::OlderVoteThanInGossip);
         }
         let free = (0..VOTE_INDEX_OWN_END).find(|index| voted.iter().all(|(used, ..)| used != index));
-        let oldest = voted.iter().min_by_key(|(index, _, wallclock)| (*wallclock, *index)).map(|(index, ..)| *index);
+        // A vote from the far future was signed before the clock was set back, so it is older than the others.
+        let oldest = voted.iter().min_by_key(|(index, _, at)| (!is_far_ahead(*at, step.wall), *at, *index));
+        let oldest = oldest.map(|(index, ..)| *index);
         let Some(index) = same.or(free).or(oldest) else { return };
         let wallclock = self.next_wallclock(step.wall, &label(index));
         self.originate(step, CrdsData::Vote(index, Box::new(Vote { wallclock, ..vote })));
@@ -150,14 +160,12 @@ impl Gossip {
         }
     }
 
-    /// Returns the wallclock for our next CRDS value under `label`: now, but always later than the value it replaces.
-    /// That value can be from the future if our clock, or that of a machine that had our identity before, was ahead.
+    /// Returns the wallclock for our next CRDS value under `label`.
     pub(super) fn next_wallclock(&self, wall: UnixMillis, label: &Label) -> UnixMillis {
-        let known = self.table.get(label).map(|entry| entry.value.wallclock());
-        known.map_or(wall, |known| wall.max(UnixMillis(known.0.saturating_add(1))))
+        next_wallclock(wall, self.table.get(label).map(|entry| entry.value.wallclock()))
     }
 
-    fn own(&self, kind: Kind) -> Label {
+    pub(super) fn own(&self, kind: Kind) -> Label {
         Label { origin: self.me.pubkey, kind }
     }
 }

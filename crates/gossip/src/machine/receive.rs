@@ -121,6 +121,7 @@ impl Gossip {
             self.clocks.record(step.now, step.wall, *sender, value.wallclock());
         }
         let in_time = value.wallclock().0.abs_diff(step.wall.0) <= TIMEOUT_MS;
+        self.outset.is_confirmed |= in_time;
         if !in_time {
             step.count(Reason::WrongTime);
         }
@@ -182,7 +183,7 @@ impl Gossip {
         if info.shred_version != self.me.shred_version {
             return step.count(Reason::OtherShredVersion);
         }
-        if info.outset <= self.me.outset {
+        if info.outset <= self.me.outset || self.supersede_earlier_run(step, info) {
             return;
         }
         let known = self.elsewhere.filter(|known| known.outset == info.outset);
@@ -203,7 +204,7 @@ impl Gossip {
         for value in values {
             let origin = value.origin();
             let fresh = step.wall.0 <= value.wallclock().0.saturating_add(self.timeout_ms(&origin));
-            if !self.table.would_insert(&value) || (!fresh && self.table.contact(&origin).is_none()) {
+            if !self.table.would_insert(&value, step.wall) || (!fresh && self.table.contact(&origin).is_none()) {
                 self.table.remember_purged(*value.hash(), step.wall);
                 continue;
             }

@@ -44,7 +44,7 @@ pub(super) fn inspect_slot(
     wall: UnixMillis,
     complete: &mut BTreeMap<Slot, CompleteSlot>,
 ) -> Option<SlotState> {
-    let age_of = |at: UnixMillis| Duration::from_millis(wall.0.saturating_sub(at.0));
+    let age_of = |at: UnixMillis| slot_age(at, wall);
     let is_complete = blockstore.is_complete(slot);
     if is_complete && let Some(whole) = complete.get(&slot) {
         return Some(SlotState::complete(whole.parent, age_of(whole.first_shred_at)));
@@ -68,4 +68,21 @@ pub(super) fn inspect_slot(
     Some(SlotState { parent, received: meta.received, missing: Vec::new(), last_known, complete: false, age })
 }
 
+/// Returns the time since a slot's first shred. A slot from before the clock was set back counts as old, because
+/// repair would otherwise leave it alone until the clock had reached that time again.
+fn slot_age(first_shred_at: UnixMillis, wall: UnixMillis) -> Duration {
+    Duration::from_millis(wall.0.abs_diff(first_shred_at.0))
+}
+
 const OWN_BLOCK_AGE: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slot_from_before_the_clock_was_set_back_is_old() {
+        let is_old = |at| slot_age(UnixMillis(at), UnixMillis(10_000)) >= OWN_BLOCK_AGE;
+        assert_eq!([0, 9_999, 10_001, 3_600_000].map(is_old), [true, false, false, true]);
+    }
+}
