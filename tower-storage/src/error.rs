@@ -1,9 +1,7 @@
 //! Defines the vote store's errors, with messages that an operator can act on.
 
 use {
-    crate::{check::Violation, store::StoreSnapshot, votes::VoteViolation},
-    tandem_fence::{kv::KvError, records::OwnerRecord},
-    tandem_types::{Pubkey, Slot},
+    crate::store::StoreSnapshot, tandem_coordination::facts::SEALED, tandem_fence::kv::KvError, tandem_types::Pubkey,
     thiserror::Error,
 };
 
@@ -16,7 +14,7 @@ pub enum StoreError {
         #[source]
         source: KvError,
     },
-    #[error("{store} cannot be trusted: {reason}; nothing is signed on its word, see `failover recover`")]
+    #[error("{store} cannot be trusted: {reason}; no vote or block is signed with this store, see `failover recover`")]
     Quarantined { store: String, reason: String },
     #[error("this machine does not own the identity")]
     NotOwner,
@@ -42,8 +40,11 @@ pub enum ClaimError {
     Refused(Box<StoreSnapshot>),
     #[error("the store has no record of the votes of {identity}, and one is required; nothing was claimed")]
     TowerMissing { identity: Pubkey },
-    #[error("{}", tandem_role::machine::SEALED)]
+    #[error("{}", SEALED)]
     Sealed,
+    /// The directives record is damaged or of a later version. The reason names the cure.
+    #[error("{reason}")]
+    DirectivesUnreadable { reason: String },
     /// The vote store was unavailable, so the identity was not claimed.
     #[error("{store} did not take the claim in time: {source}")]
     Unavailable {
@@ -61,40 +62,15 @@ pub enum ClaimError {
     Quarantined { store: String, reason: String },
 }
 
-/// The reason why a vote or leader slot was not recorded. After `Fenced`, `StoreLost` and `Quarantined`, this process
-/// no longer owns the identity.
-#[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub enum RecordError {
-    #[error("this machine does not own the identity: {why}")]
-    NotOwner { why: String },
-    #[error("the vote is not legal, nothing was recorded: {0}")]
-    Violation(#[from] Violation),
-    #[error("the vote is not legal, nothing was recorded: {0}")]
-    Contradicts(#[from] VoteViolation),
-    #[error("the votes of this vote account were not read since the claim")]
-    HistoryNotOpen,
-    #[error(
-        "nothing has been rooted since slot {closed}, and more slots are open than the store holds: nothing is voted on before a newer root"
-    )]
-    TooManyOpenSlots { closed: Slot },
-    #[error("a vote of {found}, but this store is for {expected}")]
-    WrongIdentity { expected: Pubkey, found: Pubkey },
-    #[error("a vote for vote account {found}, but this store is for {expected}")]
-    WrongVoteAccount { expected: Pubkey, found: Pubkey },
-    #[error("the key of {identity} is not here: the tower cannot be signed")]
-    NoKey { identity: Pubkey },
-    #[error("leader slot {slot} is not above the watermark {watermark}: it may have been used already")]
-    SlotNotAboveWatermark { slot: Slot, watermark: Slot },
-    /// Another process owns the identity. `successor` is its owner record if it took over in a planned handover.
-    #[error("the identity was taken: {by}")]
-    Fenced { by: String, successor: Option<Box<OwnerRecord>> },
-    #[error("{store} did not take the record within the write timeout{}: {source}", if *.unresolved { ", and it may have happened" } else { "" })]
-    StoreLost {
-        store: String,
-        unresolved: bool,
-        #[source]
-        source: KvError,
-    },
-    #[error("{store} cannot be trusted: {reason}; see `failover recover`")]
-    Quarantined { store: String, reason: String },
+impl From<StoreError> for ClaimError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Unavailable { store, source } => Self::Unavailable { store, source },
+            StoreError::Quarantined { store, reason } => Self::Quarantined { store, reason },
+            // Only an owner's writes end like this.
+            StoreError::NotOwner | StoreError::Fenced { .. } => {
+                Self::Quarantined { store: "the store".into(), reason: error.to_string() }
+            }
+        }
+    }
 }

@@ -12,16 +12,14 @@ mod tests;
 pub use reader::FileKvReader;
 
 use {
+    crate::MemoryKv,
     disk::{Disk, RealDisk},
     std::{
         io,
         path::{Path, PathBuf},
         time::Duration,
     },
-    tandem_fence::{
-        kv::{Kv, KvError, Txn, TxnReply},
-        memory::MemoryKv,
-    },
+    tandem_fence::kv::{Kv, KvError, Txn, TxnReply},
     thiserror::Error,
 };
 

@@ -6,18 +6,8 @@ use {
         thread,
         time::{Duration, Instant},
     },
-    tandem_fence::records::Nonce,
+    tandem_fence::{client::RetryClock, records::Nonce},
 };
-
-pub trait RetryClock: Send {
-    /// Returns the monotonic time since an arbitrary start.
-    fn now(&mut self) -> Duration;
-
-    fn pause(&mut self, span: Duration);
-
-    /// Returns a random number that no other process draws, not even a clone of this one.
-    fn nonce(&mut self) -> Nonce;
-}
 
 pub struct SystemRetryClock {
     start: Instant,

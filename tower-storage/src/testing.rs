@@ -2,11 +2,8 @@
 
 use {
     crate::{
-        check::after_vote,
-        decision::{Tower, TowerVoteDecision, TowerVoteKind},
-        retry_clock::RetryClock,
-        store::{ClaimRequest, Limits, StoreSnapshot, VoteStore, VoteStoreConfig},
-        tower::TowerSigner,
+        MemoryKv,
+        store::{ClaimRequest, StoreSnapshot, VoteStore, VoteStoreConfig},
     },
     std::{
         collections::VecDeque,
@@ -14,9 +11,14 @@ use {
         time::Duration,
     },
     tandem_fence::{
+        client::{Limits, RetryClock},
         kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::MemoryKv,
         records::{Nonce, Preference},
+        tower::{
+            TowerSigner,
+            check::after_vote,
+            decision::{Tower, TowerVoteDecision, TowerVoteKind},
+        },
     },
     tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signature, Signer, Slot, Term, UnixMillis},
     tandem_wire::tower_file::SavedTower,

@@ -2,8 +2,11 @@
 //! tower with a later last vote may still lack one of the stored votes, and so ignore its lockout.
 
 use {
-    crate::{check::locked_until, decision::Tower},
     std::cmp::Ordering,
+    tandem_fence::tower::{
+        check::{locked_until, slot_or_none},
+        decision::Tower,
+    },
     tandem_types::Slot,
     thiserror::Error,
 };
@@ -24,7 +27,7 @@ pub enum Contradiction {
     #[error(
         "the vote for slot {by} forbids other forks until slot {until}, and the newer tower, which ends with {}, \
          does not have it",
-        crate::check::slot_or_none(*last)
+        slot_or_none(*last)
     )]
     Forgotten { by: Slot, until: Slot, last: Option<Slot> },
     #[error(
@@ -33,7 +36,7 @@ pub enum Contradiction {
     Invented { slot: Slot, last: Slot },
     #[error("the vote for slot {slot} lost confirmations: {from}, and then {to}")]
     Weakened { slot: Slot, from: u32, to: u32 },
-    #[error("the root went back from slot {from} to {}", crate::check::slot_or_none(*to))]
+    #[error("the root went back from slot {from} to {}", slot_or_none(*to))]
     RootWentBack { from: Slot, to: Option<Slot> },
 }
 
@@ -85,7 +88,7 @@ fn contradiction(older: &Tower, newer: &Tower) -> Option<Contradiction> {
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::check::after_vote, proptest::prelude::*};
+    use {super::*, proptest::prelude::*, tandem_fence::tower::check::after_vote};
 
     fn tower(votes: &[(Slot, u32)], root: Option<Slot>) -> Tower {
         Tower { votes: votes.to_vec(), root }

@@ -11,10 +11,10 @@ use {
     },
     jsonrpsee::{RpcModule, core::RegisterMethodError, types::ErrorObjectOwned},
     std::{sync::Arc, time::Duration},
+    tandem_coordination::hints::{FilesRecord, HoldRecord},
     tandem_env::exit::{Failure, Status},
     tandem_failover::inputs::RecoveryOverride,
     tandem_fence::{
-        hints::{FilesRecord, HoldRecord},
         keys,
         kv::{Kv, Op, Txn},
         records::Record,
@@ -49,6 +49,10 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
             None => inspector.hold(),
         })
         .await
+    })?;
+    module.register_async_method("tandemFailoverResetDirectives", |params, context, _| async move {
+        let force = params.sequence().optional_next::<bool>()?.unwrap_or(false);
+        with_inspector::<bool>(&context, move |inspector| inspector.reset_directives(force)).await
     })?;
     module.register_async_method("tandemFailoverRehearse", |params, context, _| async move {
         let rounds: u32 = params.sequence().next()?;

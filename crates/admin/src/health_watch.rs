@@ -12,11 +12,11 @@ use {
     machine_report::MachineReport,
     machines::{Machines, NAMESAKE, is_stepping_down},
     std::{collections::VecDeque, time::Duration},
-    tandem_fence::{
+    tandem_coordination::{
+        activity::PairActivity,
         hints::{PresenceRecord, SharedHealth},
-        protocol::PairActivity,
-        records::OwnerRecord,
     },
+    tandem_fence::records::OwnerRecord,
     tandem_role::vote_log::VoteLog,
     tandem_status::{
         AbsentMachine, NodeStatus,

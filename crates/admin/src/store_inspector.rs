@@ -9,15 +9,21 @@ use {
     arc_swap::ArcSwapOption,
     report::{HistoryReport, RecoverReport, RehearsalReport, StoreReport},
     std::{sync::Arc, time::Duration},
+    tandem_coordination::{
+        facts::StoreFacts,
+        hints::{HoldRecord, printable},
+    },
     tandem_env::{
         exit::{Failure, Status},
         random_instance_id, wall_clock,
     },
     tandem_etcd::EtcdKv,
     tandem_failover::inputs::{RecoveryOverride, RecoveryRefusal},
-    tandem_fence::hints::{HoldRecord, printable},
-    tandem_role::{StoreFacts, machine::Recovery},
-    tandem_tower_storage::{ChainFork, Limits, RecoverError, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
+    tandem_fence::client::Limits,
+    tandem_role::machine::Recovery,
+    tandem_tower_storage::{
+        ChainFork, RecoverError, ResetOutcome, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig,
+    },
     tandem_types::{Hash, Pubkey, Slot, UnixMillis},
     tokio::sync::oneshot,
 };
@@ -108,7 +114,17 @@ impl StoreInspector {
 
     /// Reads the operator's pause (hold) of automatic failover. The returned record may be switched off or expired.
     pub fn hold(&self) -> Result<Option<HoldRecord>, Failure> {
-        self.store()?.pulse().map(|pulse| pulse.hold.map(|hold| hold.value)).map_err(failure)
+        Ok(self.store()?.directives().map_err(failure)?.map_err(Failure::refused)?.hold)
+    }
+
+    /// Rebuilds the operator's directives if they cannot be read, and returns whether it did.
+    pub fn reset_directives(&self, force: bool) -> Result<bool, Failure> {
+        match self.store()?.reset_directives(&self.host, wall_clock(), force).map_err(failure)? {
+            ResetOutcome::Rebuilt => Ok(true),
+            ResetOutcome::Readable => Ok(false),
+            ResetOutcome::LaterShape => Err(Failure::refused("a newer version has written the operator's directives")
+                .remedy("upgrade this machine, or add --force to discard what it cannot read; nothing was changed")),
+        }
     }
 
     /// Pauses or resumes automatic failover. Without `lasts`, the pause never expires.

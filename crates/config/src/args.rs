@@ -52,7 +52,7 @@ pub use {
     doctor::DoctorArgs,
     failover::{
         FailoverCommand, FailoverTarget, HistoryArgs, HoldAction, HoldArgs, PlanArgs, RecoverArgs, RehearseArgs,
-        RunHandoverArgs, StatusArgs,
+        ResetDirectivesArgs, RunHandoverArgs, StatusArgs,
     },
     feature_flags::FeatureFlags,
     features::FeaturesArgs,

@@ -6,12 +6,19 @@ use {
     etcd_client::{Compare, CompareOp, TxnOp, TxnOpResponse},
     std::time::Duration,
     tandem_etcd::EtcdKv,
-    tandem_fence::{agave_keys::is_agave, records::Preference},
-    tandem_lab::harness::etcd::Etcd,
-    tandem_tower_storage::{
-        ClaimRequest, Limits, RecordError, RecordedTowerVote, StoreSnapshot, StoredTower, SystemRetryClock, Tower,
-        TowerSigner, TowerVoteDecision, TowerVoteKind, VoteStore, VoteStoreConfig,
+    tandem_fence::{
+        agave_keys::is_agave,
+        client::Limits,
+        error::RecordError,
+        proofs::RecordedTowerVote,
+        records::Preference,
+        tower::{
+            StoredTower, TowerSigner,
+            decision::{Tower, TowerVoteDecision, TowerVoteKind},
+        },
     },
+    tandem_lab::harness::etcd::Etcd,
+    tandem_tower_storage::{ClaimRequest, StoreSnapshot, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signature, Signer, Slot, Term, UnixMillis},
     tandem_wire::tower_file::SavedTower,
 };

@@ -4,12 +4,8 @@
 use {
     crate::inputs::FailoverInput,
     std::time::Duration,
-    tandem_fence::{
-        Keys,
-        hints::PresenceRecord,
-        kv::Kv,
-        protocol::{Operation, ReadActivity},
-    },
+    tandem_coordination::{activity::ReadActivity, hints::PresenceRecord},
+    tandem_fence::{Keys, kv::Kv},
     tandem_tower_storage::{HeartbeatError, HeartbeatStatus, HeartbeatWriter, announce, read_activity},
     tandem_types::{InstanceId, MonoTime, Term, UnixMillis},
 };

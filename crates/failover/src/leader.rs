@@ -9,13 +9,13 @@ use {
     },
     std::time::Duration,
     tandem_env::exit::Failure,
+    tandem_fence::proofs::LeaderSlotClaim,
     tandem_identity::{BlockKeys, BlockSigner, Permit},
     tandem_producer::{
         AbandonReason, BlockParams, Effect, Event, Halt, Leader,
         alpenglow::ReadyParent,
         tower::{LeaderRange, Reset},
     },
-    tandem_tower_storage::LeaderSlotClaim,
     tandem_types::{Block, Hash, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 

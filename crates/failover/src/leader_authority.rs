@@ -2,9 +2,9 @@
 
 use {
     std::collections::BTreeMap,
+    tandem_fence::proofs::LeaderSlotClaim,
     tandem_identity::{BlockKeys, BlockSigner, Permit},
     tandem_producer::AbandonReason,
-    tandem_tower_storage::LeaderSlotClaim,
     tandem_types::{Pubkey, Slot},
 };
 

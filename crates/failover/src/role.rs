@@ -15,13 +15,14 @@ use {
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
+    tandem_coordination::facts::SEALED,
     tandem_env::exit::Failure,
     tandem_identity::{HeldKey, Keyring},
     tandem_role::{
         event::{
             ChainStatus, Effect, Event, HandoverReport, NodeIdentity, RequestId, RoleRefusal, SetIdentity, TowerSource,
         },
-        machine::{Machine, SEALED},
+        machine::Machine,
         vote_log::{BlockSample, VoteLog},
     },
     tandem_tower_storage::Claim,

@@ -10,13 +10,17 @@ use {
     crate::inputs::StoreCommand,
     tandem_bls::Vote,
     tandem_env::exit::Failure,
-    tandem_fence::records::Preference,
+    tandem_fence::{
+        error::RecordError,
+        history::{ProposedVote, VoteDecision},
+        owned_term::votes::{Batch, RecordedBatch},
+        proofs::{LeaderSlotClaim, RecordedTowerVote},
+        records::Preference,
+        tower::decision::{Tower, TowerVoteDecision, TowerVoteKind},
+    },
     tandem_identity::VoteKeys,
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{
-        Batch, Claim, LastSeen, LeaderSlotClaim, ProposedVote, RecordError, RecordedBatch, RecordedTowerVote,
-        StoreError, StoredHistory, Tower, TowerVoteDecision, TowerVoteKind, VoteDecision, VoteStore,
-    },
+    tandem_tower_storage::{Claim, LastSeen, StoreError, StoredHistory, VoteStore},
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
     tandem_vote::{Decision, DecisionKind},
 };

@@ -30,9 +30,9 @@ use {
     queue::{NextRequest, Queue, QueuedTowerVote, QueuedVotes, Write},
     std::time::Duration,
     tandem_env::exit::Failure,
+    tandem_fence::{error::RecordError, owned_term::votes::RecordedBatch},
     tandem_identity::{HashedVotes, Permit, VoteKeys},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{RecordError, RecordedBatch},
     tandem_types::{MonoTime, Pubkey, Slot},
 };
 

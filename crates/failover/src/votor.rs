@@ -8,8 +8,9 @@ use {
     },
     tandem_bls::{AggregateSignature, Vote},
     tandem_env::exit::Failure,
+    tandem_fence::history::ProposedVote,
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{ProposedVote, StoredHistory},
+    tandem_tower_storage::StoredHistory,
     tandem_types::{MonoTime, Slot, Term},
     tandem_votor::{
         AdoptedHistory, Block, Certificate, Effect, Event, Fault, IgnoreReason, Proposal, RecordId, Start, Voter,

@@ -2,11 +2,16 @@
 
 use {
     crate::inputs::FailoverInput,
+    tandem_coordination::{
+        audit_log::LogRecord,
+        hints::{HeartbeatRecord, HoldRecord},
+        intent::IntentRecord,
+        legacy,
+    },
     tandem_fence::{
         Keys,
-        hints::{HeartbeatRecord, HoldRecord, ReleaseCause},
         kv::{KeyValue, WatchEvent},
-        records::{IntentRecord, LogRecord, OwnerRecord, Record},
+        records::{OwnerRecord, Record},
     },
     tandem_role::event::Event,
 };
@@ -78,7 +83,7 @@ impl WatchedKeys {
             Some(FailoverInput::Owner { record: Box::new(OwnerRecord::decode(&entry.value).ok()?), revision })
         } else if entry.key.starts_with(&self.logs) {
             let log = LogRecord::decode(&entry.value).ok()?;
-            Some(FailoverInput::Released { term: log.term, cause: ReleaseCause::of(&log)? })
+            Some(FailoverInput::Released { term: log.term, cause: legacy::logged_cause(&log)? })
         } else {
             None
         }

@@ -9,8 +9,9 @@
 
 use {
     crate::{
-        kv::{Revision, Versioned},
-        records::{Nonce, OwnerRecord, Preference},
+        keys::Keys,
+        kv::TxnReply,
+        records::{BadRecord, Nonce, OwnerRecord, Preference},
     },
     tandem_types::{InstanceId, Pubkey, Term, UnixMillis},
 };
@@ -29,13 +30,6 @@ impl AgaveKeys {
     }
 }
 
-/// The values of agave's etcd keys `<identity>/instance` and `<identity>/tower`.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct AgaveView {
-    pub instance: Option<Versioned<Vec<u8>>>,
-    pub tower: Option<Versioned<Vec<u8>>>,
-}
-
 /// Returns the value that Tandem writes to agave's etcd key `<identity>/instance` in a takeover. agave writes a time in
 /// Unix milliseconds there, so this value has its highest bit set, and no agave node can take it for its own.
 pub fn instance_value(instance: &InstanceId) -> Vec<u8> {
@@ -46,17 +40,13 @@ pub fn instance_value(instance: &InstanceId) -> Vec<u8> {
 }
 
 /// Returns the identity's owner, which is an agave node if agave's instance key in etcd is newer than our `owner`
-/// record. The result keeps the revision of `owner` either way, because a takeover is conditional on that revision.
-pub(crate) fn true_owner(
-    owner: Option<Versioned<OwnerRecord>>,
-    agave: Option<&AgaveView>,
-) -> Option<Versioned<OwnerRecord>> {
-    let Some(instance) = agave.and_then(|agave| agave.instance.as_ref()) else { return owner };
-    let (term, mod_revision) = owner.as_ref().map_or((Term(0), 0), |owner| (owner.value.term, owner.mod_revision));
-    if instance.mod_revision <= mod_revision {
-        return owner;
-    }
-    Some(Versioned { value: agave_owner(&instance.value, term), mod_revision })
+/// record. A claim compares the revision of `owner` either way.
+pub(crate) fn true_owner(keys: &Keys, reply: &TxnReply) -> Result<Option<OwnerRecord>, BadRecord> {
+    let owner: Option<OwnerRecord> = reply.record(&keys.owner())?;
+    let term = owner.as_ref().map_or(Term(0), |owner| owner.term);
+    let instance = keys.agave().and_then(|agave| reply.get(&agave.instance));
+    let newer = instance.filter(|instance| instance.mod_revision > reply.revision_of(&keys.owner()));
+    Ok(newer.map(|instance| agave_owner(&instance.value, term)).or(owner))
 }
 
 fn agave_owner(instance: &[u8], term: Term) -> OwnerRecord {
@@ -82,17 +72,15 @@ fn agave_owner(instance: &[u8], term: Term) -> OwnerRecord {
         ended: None,
         machine: None,
         handover: None,
+        machine_name: None,
+        release_cause: None,
+        handover_cause: None,
     }
 }
 
 /// Returns whether the identity's owner is an agave node.
 pub fn is_agave(owner: &OwnerRecord) -> bool {
     owner.host == AGAVE_HOST
-}
-
-/// Returns whether agave's instance key in etcd is unchanged since we claimed the identity.
-pub(crate) fn is_ours(agave: &AgaveView, owner_revision: Revision) -> bool {
-    agave.instance.as_ref().is_some_and(|instance| instance.mod_revision == owner_revision)
 }
 
 const AGAVE_HOST: &str = "an agave node (through its own instance key)";

@@ -12,12 +12,15 @@ pub struct Keys {
     /// The prefix `/tandem/v1/<genesis hash>/`.
     cluster: String,
     prefix: String,
+    identity: Pubkey,
+    /// The vote account that votes must name. A rehearsal keeps it, although it has none of that account's keys.
+    vote_account: Pubkey,
     /// The etcd keys of agave's tower storage, if `--etcd-mirror-agave-keys` is set.
     agave: Option<AgaveKeys>,
-    /// The vote account and the key of its `AccountRecord`. The key is cached, because every write of a vote needs it.
-    account: Option<Box<(Pubkey, String)>>,
-    /// The vote account's previous validator identity and its vote store keys, needed to take over its tower.
-    before: Option<Box<(Pubkey, Keys)>>,
+    /// The key of the `AccountRecord`. It is cached, because every write of a vote needs it.
+    account: Option<String>,
+    /// The keys of the vote account's previous validator identity, needed to take over its tower.
+    before: Option<Box<Keys>>,
     /// The hard fork whose votes and leader slots these keys address.
     chain: ChainKey,
 }
@@ -32,6 +35,8 @@ impl Keys {
         Self {
             prefix: format!("{cluster}{identity}/"),
             cluster,
+            identity: *identity,
+            vote_account: Pubkey::default(),
             agave: None,
             account: None,
             before: None,
@@ -42,15 +47,14 @@ impl Keys {
     /// Adds the vote account's keys, so that writes fail once another identity has taken over that vote account.
     pub fn for_account(self, vote_account: &Pubkey) -> Self {
         let name = format!("{}account/{vote_account}", self.cluster);
-        Self { account: Some(Box::new((*vote_account, name))), ..self }
+        Self { account: Some(name), vote_account: *vote_account, ..self }
     }
 
     /// Adds the keys of the vote account's previous validator identity, so that its owner and tower are read too.
     pub fn after(self, predecessor: Option<Pubkey>) -> Self {
         let before = predecessor.map(|predecessor| {
             let keys = Self::in_cluster(self.cluster.clone(), &predecessor);
-            let keys = if self.agave.is_some() { keys.mirror_agave(&predecessor) } else { keys };
-            Box::new((predecessor, keys))
+            Box::new(if self.agave.is_some() { keys.mirror_agave(&predecessor) } else { keys })
         });
         Self { before, ..self }
     }
@@ -76,12 +80,42 @@ impl Keys {
 
     /// Returns the vote account and the key of its `AccountRecord`.
     pub fn account(&self) -> Option<(&Pubkey, String)> {
-        self.account.as_ref().map(|named| (&named.0, named.1.clone()))
+        self.account.clone().map(|key| (&self.vote_account, key))
     }
 
-    /// Returns the vote account's previous validator identity and that identity's vote store keys, if they were added.
-    pub fn before(&self) -> Option<(Pubkey, &Keys)> {
-        self.before.as_ref().map(|before| (before.0, &before.1))
+    /// Returns the vote account that votes must name, which is all zeros if none was given.
+    pub fn vote_account(&self) -> Pubkey {
+        self.vote_account
+    }
+
+    /// Returns the identity that these keys belong to.
+    pub fn identity(&self) -> Pubkey {
+        self.identity
+    }
+
+    /// Returns the keys of the vote account's previous validator identity, if they were added.
+    pub fn before(&self) -> Option<&Keys> {
+        self.before.as_deref()
+    }
+
+    /// Returns the key of the operator's directives, which every claim compares. The kernel never decodes them.
+    pub fn directives(&self) -> Option<String> {
+        self.account.as_ref().map(|account| format!("{account}/directives"))
+    }
+
+    /// Returns the keys of the identity's tower: ours, and agave's if it is mirrored.
+    pub fn towers(&self) -> impl Iterator<Item = String> + use<> {
+        [self.tower()].into_iter().chain(self.agave().map(|agave| agave.tower.clone()))
+    }
+
+    pub(crate) fn owners_and_towers(&self) -> impl Iterator<Item = String> + use<> {
+        [self.owner()].into_iter().chain(self.agave().map(|agave| agave.instance.clone())).chain(self.towers())
+    }
+
+    /// Returns whether `key` holds ownership, votes or leader slots, of any identity or chain.
+    pub(crate) fn decides_signing(&self, key: &str) -> bool {
+        let is_guarded = |part| ["owner", "claim", "instance", "tower", "window", "ballots"].contains(&part);
+        key.split(['/', '@']).any(is_guarded) || self.account.as_deref() == Some(key)
     }
 
     /// Adds agave's tower storage keys, for `--etcd-mirror-agave-keys`.
@@ -94,25 +128,10 @@ impl Keys {
         self.agave.as_ref()
     }
 
-    /// Returns separate vote store keys for the trial failover of `failover rehearse`, so it cannot affect real votes.
-    pub fn rehearsal(&self) -> Self {
-        self.shadow(format!("{}{REHEARSAL}", self.prefix))
-    }
-
     /// Returns keys for `failover rehearse` under the throwaway identity `shadow`, which no other rehearsal shares.
     pub fn rehearsal_of(&self, shadow: &Pubkey) -> Self {
-        self.shadow(format!("{}{REHEARSAL}{shadow}/", self.prefix))
-    }
-
-    fn shadow(&self, prefix: String) -> Self {
-        Self {
-            cluster: self.cluster.clone(),
-            prefix,
-            agave: None,
-            account: None,
-            before: None,
-            chain: ChainKey::default(),
-        }
+        let prefix = format!("{}{REHEARSAL}{shadow}/", self.prefix);
+        Self { prefix, vote_account: self.vote_account, ..Self::in_cluster(self.cluster.clone(), shadow) }
     }
 
     /// Returns whether these keys belong to `failover rehearse`.
@@ -241,13 +260,16 @@ mod tests {
         let keys = Keys::new(&Hash::new_from_array([1; 32]), &Pubkey::new_from_array([2; 32]));
         let other_cluster = Keys::new(&Hash::new_from_array([3; 32]), &Pubkey::new_from_array([2; 32]));
         assert_ne!(keys.owner(), other_cluster.owner());
-        assert_ne!(keys.owner(), keys.rehearsal().owner());
+        assert_ne!(keys.owner(), keys.rehearsal_of(&Pubkey::default()).owner());
         let mirrored = keys.clone().mirror_agave(&Pubkey::new_from_array([2; 32]));
         assert_eq!(mirrored.owner(), keys.owner());
-        assert!(mirrored.agave().is_some() && mirrored.rehearsal().agave().is_none(), "a rehearsal fences nobody");
+        assert!(
+            mirrored.agave().is_some() && mirrored.rehearsal_of(&Pubkey::default()).agave().is_none(),
+            "a rehearsal fences nobody"
+        );
         let shadow = keys.rehearsal_of(&Pubkey::new_from_array([9; 32]));
-        assert!(shadow.is_rehearsal() && keys.rehearsal().is_rehearsal() && !keys.is_rehearsal());
-        assert_ne!(keys.rehearsal().owner(), shadow.owner());
+        assert!(shadow.is_rehearsal() && keys.rehearsal_of(&Pubkey::default()).is_rehearsal() && !keys.is_rehearsal());
+        assert_ne!(keys.rehearsal_of(&Pubkey::default()).owner(), shadow.owner());
         assert!(keys.owner().starts_with(keys.prefix()) && keys.prefix().ends_with('/'));
         assert!(keys.log(Term(9)) < keys.log(Term(10)), "log entries sort by term");
         assert!(keys.log(Term(9)).starts_with(&keys.logs()));
@@ -261,8 +283,8 @@ mod tests {
         assert_eq!(keys(&b).account().unwrap().1, name);
         assert!(!name.starts_with(keys(&a).prefix()) && name.ends_with(&account.to_string()));
         let after = keys(&b).mirror_agave(&b).after(Some(a));
-        assert_eq!(after.before().map(|(who, keys)| (who, keys.owner())), Some((a, keys(&a).owner())));
-        assert!(after.before().unwrap().1.agave().is_some(), "an agave node may have voted under it");
+        assert_eq!(after.before().map(|keys| (keys.identity(), keys.owner())), Some((a, keys(&a).owner())));
+        assert!(after.before().unwrap().agave().is_some(), "an agave node may have voted under it");
         assert_eq!(after.rehearsal_of(&a).account(), None, "a rehearsal speaks for nobody");
         assert_eq!(keys(&a).votes(), keys(&b).votes(), "what was said under one identity binds the next");
         assert_ne!(after.rehearsal_of(&a).votes(), after.votes());

@@ -1,7 +1,11 @@
 //! Defines the key-value interface under the vote store, which etcd, a local folder and the simulator implement. Every
 //! decision about who may sign uses a transaction, because a plain read may return stale data.
 
-use {std::time::Duration, thiserror::Error};
+use {
+    crate::records::{BadRecord, Record},
+    std::time::Duration,
+    thiserror::Error,
+};
 
 /// The store's revision at which a key was last changed, or 0 if the key does not exist.
 pub type Revision = u64;
@@ -37,12 +41,37 @@ pub enum Op {
     },
 }
 
+impl Op {
+    /// Returns the read of one key.
+    pub fn get(key: String) -> Self {
+        Self::Get { key }
+    }
+
+    pub(crate) fn written_key(&self) -> Option<&str> {
+        match self {
+            Self::Put { key, .. } | Self::PutLeased { key, .. } | Self::Delete { key } => Some(key),
+            Self::Get { .. } | Self::GetPrefix { .. } => None,
+        }
+    }
+}
+
 /// An atomic transaction. It runs `then` if every compare holds, and else `otherwise`, which only reads.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Txn {
     pub compares: Vec<Compare>,
     pub then: Vec<Op>,
     pub otherwise: Vec<Op>,
+}
+
+impl Txn {
+    /// Returns a transaction without conditions.
+    pub fn of(then: Vec<Op>) -> Self {
+        Self { then, ..Self::default() }
+    }
+
+    pub(crate) fn writes(&self) -> bool {
+        self.then.iter().any(|op| op.written_key().is_some())
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -71,6 +100,37 @@ pub struct TxnReply {
 }
 
 impl TxnReply {
+    /// Returns whether there is a result for each operation. Only then does a missing value mean a missing key.
+    pub fn answers(&self, txn: &Txn) -> bool {
+        let branch = if self.succeeded { &txn.then } else { &txn.otherwise };
+        self.reads.len() == branch.len() && (self.succeeded || !txn.compares.is_empty())
+    }
+
+    /// Returns the entry that was read for `key`, if the key exists.
+    pub fn get(&self, key: &str) -> Option<&KeyValue> {
+        self.reads.iter().flatten().find(|entry| entry.key == key)
+    }
+
+    /// Returns the entries whose keys start with `prefix`.
+    pub fn below(&self, prefix: &str) -> impl Iterator<Item = &KeyValue> {
+        self.reads.iter().flatten().filter(move |entry| entry.key.starts_with(prefix))
+    }
+
+    /// Decodes the value of `key`, if the key exists.
+    pub fn record<R: Record>(&self, key: &str) -> Result<Option<R>, BadRecord> {
+        self.get(key).map(|entry| R::decode(&entry.value)).transpose()
+    }
+
+    /// Returns the revision of the last change of `key`, or 0 if the key does not exist.
+    pub fn revision_of(&self, key: &str) -> Revision {
+        self.get(key).map_or(0, |entry| entry.mod_revision)
+    }
+
+    /// Returns the condition that `key` is still as this reply shows it.
+    pub fn unchanged(&self, key: String) -> Compare {
+        Compare { mod_revision: self.revision_of(&key), key }
+    }
+
     /// Returns the reply to a write that was not sent because the store has the unexpected id `found`.
     pub fn of_another_store(found: u64) -> Self {
         Self { succeeded: false, revision: 0, store_id: found, reads: Vec::new() }

@@ -1,19 +1,34 @@
-//! Defines the vote store's keys, records and transactions, which let at most one machine sign for an identity. It does
-//! no I/O. A write that permits signing is conditional on the revision of a key that it changes, so it is applied at
-//! most once, even if it is resent.
+//! The safety kernel lets at most one process sign for an identity, and only what it has checked and durably recorded.
+//! It keeps the invariants I1 to I5 of docs/failover.md, imports no policy, and does I/O only through [`kv::Kv`].
 //!
-//! Read `records.rs` first, then `protocol.rs` and `protocol/claim.rs`. The rules are in docs/failover.md, and
-//! `tower-storage/src/store/tests/model.rs` model-checks them under every order of events.
+//! An auditor reads the files in this order:
+//!
+//! 1. `kv.rs`, `keys.rs`, `records.rs`, `records/chain.rs` and `votes.rs` define the store and what is stored.
+//! 2. `error.rs`, `client.rs` and `client/retry_budget.rs` send a transaction until its outcome is known (I5).
+//! 3. `view.rs`, `claim.rs` and `agave_keys.rs` begin a term (I3).
+//! 4. `fence.rs` and `owned_term.rs` have the one fenced write, and the release (I3, I5).
+//! 5. `proofs.rs`, `owned_term/votes.rs` and `owned_term/tower.rs` turn a write into the right to sign (I4).
+//! 6. `owned_term/leader_slots.rs` decides which leader slots are free (I2).
+//! 7. `history.rs` and `history/check.rs` check Alpenglow votes, and `tower.rs` and `tower/` check Tower votes (I1).
+//!
+//! `tower-storage/src/store/tests/model.rs` model-checks this code. That crate also chooses the chain whose history
+//! applies, detects rollbacks (I6), and has the recovery commands, which alone change votes without owning a term.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod agave_keys;
-pub mod hints;
+pub mod claim;
+pub mod client;
+pub mod error;
+pub mod fence;
+pub mod history;
 pub mod keys;
 pub mod kv;
-pub mod memory;
-pub mod protocol;
+pub mod owned_term;
+pub mod proofs;
 pub mod records;
+pub mod tower;
+pub mod view;
 pub mod votes;
 
 pub use keys::Keys;

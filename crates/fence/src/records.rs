@@ -5,8 +5,8 @@ mod chain;
 pub use chain::{ChainKey, ChainRecord};
 
 use {
-    crate::hints::ReleaseCause,
-    serde::{Deserialize, Serialize, de::DeserializeOwned},
+    crate::{keys::Keys, kv::Op},
+    serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned},
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
     thiserror::Error,
 };
@@ -45,7 +45,7 @@ pub struct OwnerRecord {
     /// The vote account's new validator identity, if that identity wrote this record to stop this one from signing.
     #[serde(default, with = "address_or_none", skip_serializing_if = "Option::is_none")]
     pub moved_to: Option<Pubkey>,
-    /// Why the identity was released. It repeats [`LogRecord::ended`] to save a read. Tandem up to 0.2.0 omits it.
+    /// Why the identity was released. It repeats the audit entry to save a read. Tandem up to 0.2.0 omits it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
     /// The owning machine's id, which survives restarts. `None` if a CLI tool or Tandem up to 0.2.0 wrote the record.
@@ -54,6 +54,15 @@ pub struct OwnerRecord {
     /// The reason, if the identity was claimed in a planned handover. The old owner then finishes its leader slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<String>,
+    /// The name that the operator has given the owning machine. Older versions omit this and all later fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine_name: Option<String>,
+    /// The cause that `ended` gives in words.
+    #[serde(default, deserialize_with = "known_cause", skip_serializing_if = "Option::is_none")]
+    pub release_cause: Option<ReleaseCause>,
+    /// The cause that `handover` gives in words.
+    #[serde(default, deserialize_with = "known_cause", skip_serializing_if = "Option::is_none")]
+    pub handover_cause: Option<ReleaseCause>,
 }
 
 impl OwnerRecord {
@@ -63,10 +72,50 @@ impl OwnerRecord {
         self.machine.is_some() && self.moved_to.is_none()
     }
 
-    /// Returns why the identity was released, or `None` if it was not.
-    pub fn release_cause(&self) -> Option<ReleaseCause> {
-        self.released.then(|| ReleaseCause::parse(self.ended.as_deref().unwrap_or_default()))
+    /// Returns the vote account that this owner votes for, if it differs from the one in `keys`.
+    pub fn other_account(&self, keys: &Keys) -> Option<Pubkey> {
+        self.vote_account.filter(|other| keys.account().is_some_and(|(ours, _)| ours != other))
     }
+}
+
+/// Describes the identity's current owner for an error message.
+pub fn describe_owner(owner: Option<&OwnerRecord>) -> String {
+    match owner {
+        // No machine deletes the owner record. A claim rewrites it, and a release marks it.
+        None => "the store names no owner any more: its data was lost or replaced; bring its own data back, or see `validator \
+                 failover recover`"
+            .into(),
+        Some(OwnerRecord { moved_to: Some(identity), term, host, instance, .. }) => format!(
+            "its vote account belongs to identity {identity} now, by a newer claim (term {term} of {host}, instance {instance})"
+        ),
+        Some(owner) if owner.released => {
+            format!("released at term {} by {} ({})", owner.term, owner.host, owner.instance)
+        }
+        Some(owner) => format!("term {} belongs to {} (instance {})", owner.term, owner.host, owner.instance),
+    }
+}
+
+/// The reason why a machine released or lost the identity. The kernel only stores it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReleaseCause {
+    /// An operator released the identity, with a tool or a version that does not record which command it was.
+    Operator,
+    /// An operator ended the process, which may be about to restart.
+    Exit,
+    /// An operator set the identity to an unstaked key.
+    Silence,
+    /// An operator ran `set-identity` on another machine.
+    Handover,
+    /// The machine that is configured as the primary has restarted and asked to get the identity back.
+    Failback,
+    /// The identity's owner could not keep running, or its host stopped it.
+    Failure,
+}
+
+/// Reads a cause of a later version as `None`, so that the owner record stays readable.
+fn known_cause<'de, D: Deserializer<'de>>(input: D) -> Result<Option<ReleaseCause>, D::Error> {
+    serde_json::Value::deserialize(input).map(|value| serde_json::from_value(value).ok())
 }
 
 /// The record of which identity and process last took over a vote account. It is always written in one transaction with
@@ -129,47 +178,6 @@ pub struct WindowRecord {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Nonce(pub u64);
 
-/// A standby's request, stored in the vote store, that the machine owning the identity in `term_seen` hand it over.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct IntentRecord {
-    /// The host name of the identity's owner, as the requesting machine read it.
-    pub from: String,
-    /// The host name of the machine that asks for the identity.
-    pub to: String,
-    /// The process that asks for the identity.
-    #[serde(with = "instance_hex")]
-    pub instance: InstanceId,
-    /// How long the requester waits for the handover. It counts from its write, and the owner from seeing the request.
-    pub deadline_ms: u64,
-    pub reason: String,
-    pub term_seen: Term,
-}
-
-/// The audit log's entry for one term, during which one process owned the identity.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LogRecord {
-    pub term: Term,
-    #[serde(with = "instance_hex")]
-    pub instance: InstanceId,
-    pub host: String,
-    pub version: String,
-    /// The reason for claiming the identity, such as an operator's command, a restart or an automatic failover.
-    pub reason: String,
-    pub slot_at_claim: Slot,
-    pub claimed_at: UnixMillis,
-    #[serde(default)]
-    pub released_at: Option<UnixMillis>,
-    #[serde(default)]
-    pub last_vote_slot: Option<Slot>,
-    #[serde(default)]
-    pub watermark: Option<Slot>,
-    #[serde(default)]
-    pub previous_host: Option<String>,
-    /// The reason why this process stopped owning the identity. Older Tandem versions store it in `reason` instead.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended: Option<String>,
-}
-
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error(
     "the store's {kind} record cannot be read: {reason}; it was not written by this software: do not delete it before you know what wrote it"
@@ -182,6 +190,10 @@ pub struct BadRecord {
 /// A value that is stored as JSON.
 pub trait Record: Serialize + DeserializeOwned {
     const KIND: &'static str;
+
+    fn put(&self, key: String) -> Op {
+        Op::Put { key, value: self.encode() }
+    }
 
     fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("invariant: our records have string keys and no failing serializers")
@@ -211,12 +223,6 @@ impl Record for AccountRecord {
 }
 impl Record for WindowRecord {
     const KIND: &'static str = "window";
-}
-impl Record for IntentRecord {
-    const KIND: &'static str = "intent";
-}
-impl Record for LogRecord {
-    const KIND: &'static str = "log";
 }
 
 mod address {
@@ -257,7 +263,7 @@ mod address_or_none {
     }
 }
 
-mod instance_hex {
+pub mod instance_hex {
     use {
         serde::{Deserialize, Deserializer, Serializer, de::Error},
         tandem_types::InstanceId,
@@ -275,14 +281,8 @@ mod instance_hex {
     }
 
     fn parse(text: &str) -> Option<InstanceId> {
-        if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return None;
-        }
-        let mut id = [0u8; 16];
-        for (i, byte) in id.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(text.get(2 * i..2 * i + 2)?, 16).ok()?;
-        }
-        Some(InstanceId(id))
+        let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        u128::from_str_radix(text, 16).ok().filter(|_| is_hex).map(|id| InstanceId(id.to_be_bytes()))
     }
 }
 
@@ -308,6 +308,9 @@ mod tests {
             ended: None,
             machine: None,
             handover: None,
+            machine_name: None,
+            release_cause: None,
+            handover_cause: None,
         }
     }
 
@@ -392,7 +395,6 @@ mod tests {
             prop_assert!(OwnerRecord::decode(&bytes).is_err());
             prop_assert!(WindowRecord::decode(&bytes).is_err());
             prop_assert!(AccountRecord::decode(&bytes).is_err());
-            prop_assert!(IntentRecord::decode(&bytes).is_err());
         }
     }
 }

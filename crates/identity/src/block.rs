@@ -5,8 +5,8 @@ use {
     solana_message::Message,
     solana_transaction::Transaction,
     std::{fmt, sync::Arc},
+    tandem_fence::proofs::{LeaderSlotClaim, RecordPosition},
     tandem_tips::Crank,
-    tandem_tower_storage::{LeaderSlotClaim, RecordPosition},
     tandem_types::{Hash, Signature, Signer, Slot, Term, VersionedTransaction},
 };
 

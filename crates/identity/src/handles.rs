@@ -5,7 +5,10 @@ use {
     crate::{BlockSigner, HashedVotes, Keyring, NodeKey, Permit, Refusal, SignedTowerVote, SigningResult, VoteSigner},
     std::sync::Arc,
     tandem_bls::{Vote, VoteHistory},
-    tandem_tower_storage::{LeaderSlotClaim, RecordedTowerVote, RecordedVotes, TowerSigner},
+    tandem_fence::{
+        proofs::{LeaderSlotClaim, RecordedTowerVote, RecordedVotes},
+        tower::TowerSigner,
+    },
     tandem_types::{Keypair, Pubkey, Signature, Signer, Slot},
     tandem_wire::tower_file::SavedTower,
 };

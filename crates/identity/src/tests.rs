@@ -12,14 +12,17 @@ use {
     },
     tandem_bls::{BlsSecretKey, Vote},
     tandem_fence::{
+        client::Limits,
+        history::{ProposedVote, VoteDecision},
         kv::{Kv, KvError, Txn, TxnReply},
-        memory::MemoryKv,
+        proofs::{LeaderSlotClaim, RecordedTowerVote},
         records::Preference,
+        tower::{
+            TowerSigner,
+            decision::{Tower, TowerVoteDecision, TowerVoteKind},
+        },
     },
-    tandem_tower_storage::{
-        ClaimRequest, LeaderSlotClaim, Limits, ProposedVote, RecordedTowerVote, SystemRetryClock, Tower, TowerSigner,
-        TowerVoteDecision, TowerVoteKind, VoteDecision, VoteStore, VoteStoreConfig,
-    },
+    tandem_tower_storage::{ClaimRequest, MemoryKv, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{
         BlockId, Hash, InstanceId, Keypair, Pubkey, Signer, Slot, Term, UnixMillis, VersionedTransaction,
         verify_signature,

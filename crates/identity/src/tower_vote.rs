@@ -10,7 +10,10 @@ use {
         instruction::{tower_sync, tower_sync_switch},
         state::{Lockout, TowerSync},
     },
-    tandem_tower_storage::{RecordPosition, RecordedTowerVote, TowerVoteDecision},
+    tandem_fence::{
+        proofs::{RecordPosition, RecordedTowerVote},
+        tower::decision::TowerVoteDecision,
+    },
     tandem_types::{Hash, Pubkey, Signature, Signer, Slot, Term, VersionedTransaction},
 };
 

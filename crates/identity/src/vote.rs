@@ -5,7 +5,7 @@ use {
     crate::{key::SecretKey, keyring::Keyring, permit::Permit, refusal::Refusal},
     std::{collections::BTreeMap, sync::Arc},
     tandem_bls::{HashedVote, Vote},
-    tandem_tower_storage::{RecordPosition, RecordedVotes},
+    tandem_fence::proofs::{RecordPosition, RecordedVotes},
     tandem_types::{Pubkey, Slot},
 };
 

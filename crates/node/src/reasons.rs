@@ -1,6 +1,6 @@
 //! Maps the causes of missed votes and lost leader slots to values of the metric label `reason`.
 
-use {tandem_producer::AbandonReason, tandem_tower_storage::RecordError, tandem_types::Slot, tandem_vote::HoldReason};
+use {tandem_fence::error::RecordError, tandem_producer::AbandonReason, tandem_types::Slot, tandem_vote::HoldReason};
 
 /// Returns the `reason` label for a leader slot without a block.
 pub fn of_slot(why: AbandonReason) -> &'static str {
@@ -46,7 +46,9 @@ pub fn of_refusal(error: &RecordError) -> &'static str {
 #[cfg(test)]
 mod tests {
     use {
-        super::*, tandem_fence::kv::KvError, tandem_node_state::Metrics, tandem_tower_storage::Violation,
+        super::*,
+        tandem_fence::{kv::KvError, tower::check::Violation},
+        tandem_node_state::Metrics,
         tandem_types::Pubkey,
     };
 

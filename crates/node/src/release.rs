@@ -10,8 +10,8 @@ use {
         exit::{Failure, Status},
         unix_nanos,
     },
+    tandem_fence::proofs::RecordPosition,
     tandem_genesis::NewClusterMarker,
-    tandem_tower_storage::RecordPosition,
 };
 
 pub struct ReleaseRecorder {

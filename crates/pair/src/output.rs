@@ -4,11 +4,12 @@ use {
     serde::Serialize,
     serde_json::{Map, Value},
     std::{
-        io::{self, IsTerminal, Write},
+        io,
+        io::{IsTerminal, Write},
         time::{Duration, Instant},
     },
+    tandem_coordination::hints::printable,
     tandem_env::exit::Failure,
-    tandem_fence::hints::printable,
 };
 
 pub struct Output {

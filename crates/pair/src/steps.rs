@@ -13,10 +13,10 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_coordination::hints::FilesRecord,
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{MemberChange, MemberView},
     tandem_fence::{
-        hints::FilesRecord,
         keys,
         kv::{Kv, Op, Txn},
         records::Record,

@@ -10,9 +10,10 @@ use {
     },
     sha2::{Digest, Sha256},
     std::collections::BTreeSet,
+    tandem_coordination::legacy,
     tandem_env::exit::Failure,
     tandem_etcd::ClusterMember,
-    tandem_fence::hints::ReleaseCause,
+    tandem_fence::records::ReleaseCause,
     tandem_status::{
         NodeStatus,
         check::{Level, VOTING},
@@ -200,7 +201,7 @@ pub fn votes(machines: &Machines) -> Votes {
     let nodes: Vec<&NodeStatus> = machines.0.iter().filter_map(Remote::node).filter(|node| node.caught_up).collect();
     let store = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store());
     let record = store.and_then(|store| store.owner.as_ref());
-    let cause = record.and_then(|record| record.release_cause());
+    let cause = record.and_then(legacy::release_cause);
     let is_silenced = matches!(cause, Some(ReleaseCause::Silence | ReleaseCause::Exit));
     let is_excluded = nodes.iter().any(|node| node.standing.as_ref().is_some_and(|standing| !standing.counts));
     if nodes.is_empty() || is_silenced || is_excluded || store.is_some() && record.is_none() {

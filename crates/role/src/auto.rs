@@ -16,11 +16,10 @@ use {
     crate::{event::ChainStatus, vote_log::VoteLog},
     silence::Silence,
     std::{collections::VecDeque, time::Duration},
+    tandem_coordination::{activity::PairActivity, hints::HeartbeatRecord, legacy},
     tandem_fence::{
-        hints::{HeartbeatRecord, ReleaseCause},
         kv::Revision,
-        protocol::PairActivity,
-        records::OwnerRecord,
+        records::{OwnerRecord, ReleaseCause},
     },
     tandem_types::{InstanceId, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
@@ -121,7 +120,7 @@ impl Monitor {
         let Some(owner) = self.owner.as_mut().filter(|owner| owner.record.term == record.term) else { return };
         if record.released {
             owner.record = record.clone();
-            owner.release = owner.release.or(record.ended.as_deref().map(ReleaseCause::parse));
+            owner.release = owner.release.or(record.ended.as_deref().map(|text| legacy::parse_label(text).0));
         }
     }
 

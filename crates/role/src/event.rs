@@ -1,19 +1,19 @@
 //! The inputs and outputs of the role machine.
 
 pub use crate::{
-    facts::{Candidate, ChainStatus, ClaimFacts, LeaderSchedule, OwnerHeartbeat, StoreFacts},
-    file_facts::FileFacts,
+    facts::{Candidate, ChainStatus, LeaderSchedule, OwnerHeartbeat},
     refusal::{RefusalKind, RoleRefusal},
     state::{RoleState, Transition},
 };
 
 use {
     crate::{ExitStatus, auto::Observation, policy::Reason},
-    tandem_fence::{
-        kv::Revision,
-        protocol::ClaimOptions,
-        records::{IntentRecord, OwnerRecord},
+    tandem_coordination::{
+        directives::ClaimOptions,
+        facts::{ClaimFacts, StoreFacts},
+        intent::IntentRecord,
     },
+    tandem_fence::{kv::Revision, records::OwnerRecord},
     tandem_types::{Pubkey, Slot, Term},
 };
 
@@ -142,7 +142,7 @@ pub enum Effect {
     HaltVote,
     /// Makes every signature for the identity fail.
     Lock,
-    /// Releases the identity in the store. `reason` is a text of `ReleaseCause::label`.
+    /// Releases the identity in the store. `reason` is a text of `legacy::label`.
     Release { term: Term, reason: String },
     /// Makes gossip, repair and TLS use this key.
     SwitchNodeIdentity(NodeIdentity),

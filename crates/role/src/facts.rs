@@ -1,12 +1,7 @@
 //! Describes the chain and the store to the role machine, which alone draws conclusions from them.
 
 use {
-    crate::file_facts::FileFacts,
     std::time::Duration,
-    tandem_fence::{
-        kv::Revision,
-        records::{IntentRecord, OwnerRecord},
-    },
     tandem_types::{Pubkey, Slot, Term},
 };
 
@@ -67,40 +62,6 @@ pub struct OwnerHeartbeat {
     pub tip: Slot,
     /// The owner sees blocks being finalized.
     pub finalizes: bool,
-}
-
-/// The result of a read of the store.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StoreFacts {
-    pub owner: Option<OwnerRecord>,
-    /// The revision that a claim compares.
-    pub owner_revision: Revision,
-    /// The store has a tower, or an Alpenglow vote history.
-    pub has_record: bool,
-    /// The vote account used this store before the cluster's last restart, so an empty history is expected.
-    pub has_earlier_chain: bool,
-    pub last_vote: Option<Slot>,
-    /// The last vote, if the next one must build on its block. That is never so under Alpenglow.
-    pub builds_on: Option<Slot>,
-    /// The highest leader slot that was ever claimed.
-    pub watermark: Option<Slot>,
-    pub intent: Option<IntentRecord>,
-    /// The revision of the owner's newest heartbeat, or 0 if it has expired.
-    pub beat: Revision,
-    /// An operator has accepted with `failover recover` that the store has lost its votes.
-    pub accepted: bool,
-    /// The votes were exported with `--seal`, so every claim is refused.
-    pub is_sealed: bool,
-    pub file: FileFacts,
-}
-
-/// Holds the state of the vote store that a successful claim of the identity has read.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClaimFacts {
-    pub term: Term,
-    pub has_record: bool,
-    pub last_vote: Option<Slot>,
-    pub watermark: Option<Slot>,
 }
 
 /// Says whether this node could vote for its vote account.

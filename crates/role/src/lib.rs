@@ -13,7 +13,6 @@ pub mod cluster_tip_tracker;
 pub mod config;
 pub mod event;
 mod facts;
-mod file_facts;
 pub mod machine;
 pub mod policy;
 mod refusal;
@@ -23,8 +22,8 @@ pub mod vote_log;
 pub use {
     config::{Config, ConfiguredRole, Failback, OnLoss, OnRestart},
     event::{
-        Candidate, ChainStatus, ClaimFacts, Effect, Event, HandoverReport, NodeIdentity, ReadId, RefusalKind,
-        RequestId, RoleRefusal, RoleState, SetIdentity, StoreCall, StoreFacts, TowerSource, Transition,
+        Candidate, ChainStatus, Effect, Event, HandoverReport, NodeIdentity, ReadId, RefusalKind, RequestId,
+        RoleRefusal, RoleState, SetIdentity, StoreCall, TowerSource, Transition,
     },
     machine::Machine,
     tandem_types::ExitStatus,

@@ -22,16 +22,13 @@ mod takeover;
 mod tests;
 mod twin;
 
-pub use {
-    objections::SEALED,
-    plan::{Plan, PlanStep, Recovery},
-};
+pub use plan::{Plan, PlanStep, Recovery};
 
 use {
     crate::{
         ExitStatus,
         config::{Config, ConfiguredRole, OnRestart},
-        event::{ChainStatus, Effect, Event, HandoverReport, ReadId, RefusalKind, RoleState, StoreFacts, Transition},
+        event::{ChainStatus, Effect, Event, HandoverReport, ReadId, RefusalKind, RoleState, Transition},
         policy::Interruption,
     },
     active::ActiveOwner,
@@ -41,6 +38,7 @@ use {
     std::{collections::BTreeMap, time::Duration},
     step_down::{Loss, StepDown},
     takeover::Takeover,
+    tandem_coordination::facts::StoreFacts,
     tandem_types::{InstanceId, MonoTime, Pubkey, Slot, Term},
 };
 

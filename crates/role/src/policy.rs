@@ -16,7 +16,7 @@ use {
         config::{Config, ConfiguredRole, Failback, OnRestart},
     },
     std::time::Duration,
-    tandem_fence::{hints::ReleaseCause, records::Preference},
+    tandem_fence::records::{Preference, ReleaseCause},
 };
 
 /// Everything that the decision depends on.

@@ -8,12 +8,14 @@ use {
         time::{SECOND, Time},
         world::World,
     },
-    tandem_fence::kv::{KvError, TxnReply},
-    tandem_role::event::{
-        ChainStatus, HandoverReport, OwnerHeartbeat, RefusalKind, RequestId, RoleRefusal, RoleState, StoreFacts,
-        TowerSource,
+    tandem_coordination::facts::StoreFacts,
+    tandem_fence::{
+        kv::{KvError, TxnReply},
+        tower::StoredTower,
     },
-    tandem_tower_storage::StoredTower,
+    tandem_role::event::{
+        ChainStatus, HandoverReport, OwnerHeartbeat, RefusalKind, RequestId, RoleRefusal, RoleState, TowerSource,
+    },
     tandem_types::{BlockKey, Slot, Term},
 };
 
@@ -382,7 +384,9 @@ fn nothing_wrong() -> StoreFacts {
         beat: 0,
         accepted: false,
         is_sealed: false,
-        file: tandem_role::event::FileFacts::Nothing,
+        directives: Ok(Default::default()),
+        directives_revision: 0,
+        file: tandem_coordination::facts::FileFacts::Nothing,
     }
 }
 

@@ -3,10 +3,8 @@
 use {
     crate::{oracle::Oracle, time::Time},
     std::collections::{BTreeMap, BTreeSet, VecDeque},
-    tandem_fence::{
-        kv::{KeyValue, Op, Txn, TxnReply, WatchEvent},
-        memory::MemoryKv,
-    },
+    tandem_fence::kv::{KeyValue, Op, Txn, TxnReply, WatchEvent},
+    tandem_tower_storage::MemoryKv,
     tandem_types::InstanceId,
 };
 

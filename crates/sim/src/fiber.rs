@@ -12,11 +12,12 @@ use {
     std::{cell::RefCell, sync::Arc, time::Duration},
     tandem_failover::VoterInput,
     tandem_fence::{
+        client::RetryClock,
         kv::{Kv, KvError, Txn, TxnReply},
+        proofs::LeaderSlotClaim,
         records::Nonce,
     },
     tandem_identity::{SignedTowerVote, SignedVotes},
-    tandem_tower_storage::{LeaderSlotClaim, RetryClock},
     tandem_types::{Slot, UnixMillis},
 };
 

@@ -18,11 +18,11 @@ use {
     },
     tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
     tandem_fence::{
+        client::RetryClock,
         kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::MemoryKv,
         records::Nonce,
     },
-    tandem_tower_storage::{RetryClock, StoreSnapshot, VoteStore, VoteStoreConfig, copy_for_rescue},
+    tandem_tower_storage::{MemoryKv, StoreSnapshot, VoteStore, VoteStoreConfig, copy_for_rescue},
     tandem_types::{Hash, InstanceId, Slot, UnixMillis},
 };
 

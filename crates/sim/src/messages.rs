@@ -8,9 +8,10 @@ use {
         BackgroundRequest, StoreRequest,
         inputs::{FailoverInput, PreparedHistory, VotingInput},
     },
+    tandem_fence::proofs::LeaderSlotClaim,
     tandem_identity::Permit,
     tandem_role::event::Event,
-    tandem_tower_storage::{Claim, LeaderSlotClaim},
+    tandem_tower_storage::Claim,
     tandem_types::{BlockKey, InstanceId, Pubkey, Slot},
     tandem_votor::Block,
 };

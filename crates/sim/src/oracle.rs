@@ -12,9 +12,9 @@ use {
     tandem_fence::{
         keys::Keys,
         kv::{KeyValue, Revision},
-        memory::MemoryKv,
         records::{OwnerRecord, Record as _, WindowRecord},
     },
+    tandem_tower_storage::MemoryKv,
     tandem_types::{BlockKey, Hash, InstanceId, Pubkey, Slot, Term},
     tandem_wire::tower_file::SavedTowerFile,
 };

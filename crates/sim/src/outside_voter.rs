@@ -10,11 +10,11 @@ use {
     std::{sync::Arc, time::Duration},
     tandem_fence::{
         kv::{Kv, KvError, Txn, TxnReply},
-        memory::MemoryKv,
         records::Preference,
+        tower::decision::{Tower, TowerVoteDecision, TowerVoteKind},
     },
     tandem_identity::{Keyring, Permit, VoteKeys},
-    tandem_tower_storage::{ClaimRequest, Tower, TowerVoteDecision, TowerVoteKind, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{ClaimRequest, MemoryKv, VoteStore, VoteStoreConfig},
     tandem_types::{BlockKey, Hash, InstanceId, Slot, Term, UnixMillis},
     tandem_vote::TowerState,
 };

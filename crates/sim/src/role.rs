@@ -4,7 +4,8 @@ mod effects;
 
 use {
     crate::{
-        chain::{self, Chain},
+        chain,
+        chain::Chain,
         event::NodeEvent,
         messages::{BACKGROUND, FiberInput, ProducerInput, RoleInput, lane_of},
         node::{Host, Spec, wall},
@@ -19,7 +20,10 @@ use {
         AutoSetup, BackgroundRequest, Hint, RoleCounter, RoleDriver, RoleIo, VoterInput,
         inputs::{StoreCommand, VotingInput},
     },
-    tandem_fence::kv::WatchEvent,
+    tandem_fence::{
+        kv::WatchEvent,
+        tower::{StoredTower, decision::Tower},
+    },
     tandem_identity::Permit,
     tandem_role::{
         ExitStatus,
@@ -29,7 +33,6 @@ use {
         },
         vote_log::BlockSample,
     },
-    tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
     tandem_vote::AdoptedTower,
 };

@@ -1,18 +1,19 @@
 //! The part of the simulated chain that one process has seen. It stands in for a real node's blockstore and banks.
 
 use {
-    crate::chain::{self, Chain},
+    crate::{chain, chain::Chain},
     std::{
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
+    tandem_fence::tower::{StoredTower, decision::Tower},
     tandem_identity::Keyring,
     tandem_role::{
-        catch_up::{self, CatchUp, Start},
+        catch_up,
+        catch_up::{CatchUp, Start},
         cluster_tip_tracker::ClusterTipTracker,
         event::{Candidate, ChainStatus, OwnerHeartbeat},
     },
-    tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
     tandem_vote::{AdoptedTower, LastVote, Lockout, TowerState, VoteTime},
 };

@@ -18,10 +18,10 @@ use {
         Durability, LastSeenStorage, MissedVote, OwnerInfo, StoreRequest, StoreSetup, StoreWorker, VoterInput,
         VotingDriver, VotingIo, VotingSetup, check_store_at_start, inputs::VotingInput,
     },
-    tandem_fence::{keys::Keys, records::Preference},
+    tandem_fence::{client::Limits, error::RecordError, keys::Keys, proofs::LeaderSlotClaim, records::Preference},
     tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Claim, LastSeen, LeaderSlotClaim, Limits, RecordError, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{Claim, LastSeen, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, MonoTime, Pubkey, Slot},
 };
 

@@ -22,8 +22,7 @@ use {
         unattended::UnattendedRun,
     },
     std::collections::{BTreeMap, BinaryHeap},
-    tandem_fence::{kv::KvError, records::OwnerRecord},
-    tandem_tower_storage::StoredTower,
+    tandem_fence::{kv::KvError, records::OwnerRecord, tower::StoredTower},
     tandem_types::Slot,
 };
 

@@ -3,7 +3,7 @@
 
 use {
     serde::{Deserialize, Serialize},
-    tandem_fence::hints::PresenceRecord,
+    tandem_coordination::hints::PresenceRecord,
 };
 
 /// One lasting condition that an operator should fix.
@@ -121,7 +121,7 @@ impl ProblemKind {
             Self::SmallSocketBuffers => "small_socket_buffers",
             Self::StoreSlow => "store_slow",
             Self::VotesNotLanding => "votes_not_landing",
-            Self::LeaderSlotsLost => tandem_fence::hints::LEADER_SLOTS_LOST,
+            Self::LeaderSlotsLost => tandem_coordination::hints::LEADER_SLOTS_LOST,
             Self::FailoverHeld => "failover_held",
             Self::PromotionBudgetSpent => "promotion_budget_spent",
             Self::BlockEngineDisconnected => "block_engine_disconnected",

@@ -90,7 +90,8 @@ pub fn uses(root: &Path, folder: &str, folders: &BTreeMap<String, String>) -> Re
     Ok(dependencies.keys().filter_map(|name| folders.get(name).cloned()).collect())
 }
 
-fn read_manifest(folder: &Path) -> Result<toml::Table> {
+/// Parses the `Cargo.toml` in `folder`.
+pub fn read_manifest(folder: &Path) -> Result<toml::Table> {
     let path = folder.join("Cargo.toml");
     let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
     text.parse().with_context(|| format!("parsing {}", path.display()))

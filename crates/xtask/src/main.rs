@@ -1,5 +1,6 @@
 //! The repository's development tasks: `cargo xtask tidy`, `test`, `sim`, `bank` and `follow`.
 
+mod audited;
 mod bank;
 mod commands;
 mod comments;

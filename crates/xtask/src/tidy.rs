@@ -2,7 +2,8 @@
 
 use {
     crate::{
-        commands, comments, documents, gates, layers, link_cycles, modules, named_code, planted, product, purity,
+        audited, commands, comments, documents, gates, layers, link_cycles, modules, named_code, planted, product,
+        purity,
         ratchet::{self, tighten},
         sites, sources, unused, vocabulary,
     },
@@ -37,6 +38,7 @@ pub fn run(args: &Args) -> Result<()> {
         ("signatures", sites::signatures(&sources)),
         ("module style", modules::check(&sources)),
         ("sizes", ratchet::check(&sources, &ratchet::load(&root)?)),
+        ("audited crates", audited::check(&root, &sources)?),
         ("comments", comments::check(&sources)),
         ("vocabulary", vocabulary::check(&root, &sources)?),
         ("code named in lists", named_code::check(&root, &sources)?),

@@ -7,9 +7,9 @@
 //! ```
 
 use {
+    crate::MemoryKv,
     sha2::{Digest, Sha256},
     std::collections::BTreeMap,
-    tandem_fence::memory::MemoryKv,
     tandem_types::{ByteReader, ReadError},
     thiserror::Error,
 };

@@ -2,11 +2,9 @@
 
 use {
     super::{FileKvError, STATE, format},
+    crate::MemoryKv,
     std::{fs, io, path::PathBuf, time::Duration},
-    tandem_fence::{
-        kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::MemoryKv,
-    },
+    tandem_fence::kv::{Kv, KvError, Op, Txn, TxnReply},
 };
 
 pub struct FileKvReader {

@@ -1,23 +1,30 @@
 //! Tests that a vote account moves between identities, and that no two of them can vote for it at once.
 
+mod several_accounts;
+
 use {
     super::*,
     crate::{
-        check::Violation,
-        decision::{Tower, TowerVoteDecision},
+        error::ClaimError,
         file::FileKv,
         retry_clock::SystemRetryClock,
         testing::{FakeClock, Network, SharedKv, TestSigner, network, request, vote, vote_account},
-        tower::TowerSigner,
     },
     proptest::prelude::*,
-    std::collections::BTreeSet,
+    std::{collections::BTreeSet, time::Duration},
+    tandem_coordination::{hints::NoteRecord, intent::IntentRecord},
     tandem_fence::{
-        hints::NoteRecord,
+        error::RecordError,
         kv::{Op, Txn},
-        records::Record,
+        proofs::RecordedTowerVote,
+        records::{AccountRecord, Record},
+        tower::{
+            TowerSigner,
+            check::Violation,
+            decision::{Tower, TowerVoteDecision},
+        },
     },
-    tandem_types::Keypair,
+    tandem_types::{Keypair, UnixMillis},
 };
 
 fn key(letter: u8) -> TestSigner {
@@ -53,7 +60,7 @@ fn take(store: &mut VoteStore) -> Claim {
 
 fn decision(store: &VoteStore, slot: Slot, letter: u8) -> TowerVoteDecision {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
-    let (identity, vote_account) = (key(letter).identity(), store.vote_account);
+    let (identity, vote_account) = (key(letter).identity(), store.keys.vote_account());
     TowerVoteDecision { identity, vote_account, ..vote(&tower, slot, letter) }
 }
 
@@ -109,7 +116,7 @@ fn a_new_identity_takes_the_tower_over_and_the_old_one_records_nothing_more() {
     assert_eq!((read.predecessor, read.tower.unwrap().last_slot()), (None, Some(4)));
     // The old identity's machines see which identity has the account now.
     let seen = open(&kv, 4, A).read().unwrap();
-    let text = protocol::describe_owner(seen.owner.as_ref());
+    let text = tandem_fence::records::describe_owner(seen.owner.as_ref());
     assert!(text.contains(&key(B).identity().to_string()) && text.contains("term 2"), "{text}");
     assert_eq!((seen.predecessor, seen.facts().last_vote), (Some(key(B).identity()), Some(4)));
 }
@@ -304,44 +311,6 @@ fn an_account_record_written_by_somebody_else_stops_the_owner() {
     kv.0.lock().unwrap().memory.apply(&Txn { then: vec![put], ..Txn::default() });
     let Err(RecordError::Quarantined { reason, .. }) = record(&mut store, 2, A) else { panic!("not by its own claim") };
     assert!(reason.contains("vote account"), "{reason}");
-}
-
-// Identities with more than one account.
-
-#[test]
-fn an_identity_that_left_for_another_account_is_not_fenced() {
-    let kv = SharedKv::new();
-    let other = Pubkey::new_from_array([6; 32]);
-    owner(&kv, 1, A, &[1, 2]).release(UnixMillis(1)).unwrap();
-    let mut left = open_for(&kv, 2, A, other);
-    take(&mut left);
-    let _ = record(&mut left, 3, A).unwrap();
-    let mut new = open(&kv, 3, B);
-    let seen = new.read().unwrap();
-    assert_eq!(seen.owner, None, "there is nobody to ask");
-    // All that A ever voted for the account is in the tower it has now.
-    assert_eq!(last(&new.claim(request(&seen)).unwrap()), Some(3));
-    assert!(record(&mut left, 4, A).is_ok() && record(&mut new, 4, B).is_ok());
-}
-
-#[test]
-fn votes_for_another_account_are_not_written_over() {
-    let kv = SharedKv::new();
-    let other = Pubkey::new_from_array([6; 32]);
-    owner(&kv, 1, A, &[1, 2]).release(UnixMillis(1)).unwrap();
-    let mut busy = open_for(&kv, 2, B, other);
-    take(&mut busy);
-    let _ = record(&mut busy, 50, B).unwrap();
-    busy.release(UnixMillis(1)).unwrap();
-    let before = kv.memory();
-    let mut new = open(&kv, 3, B);
-    let seen = new.read().unwrap();
-    let Err(ClaimError::Quarantined { reason, .. }) = new.claim(request(&seen)) else { panic!("it must be refused") };
-    assert!(reason.contains(&other.to_string()) && reason.contains("identity of its own"), "{reason}");
-    assert_eq!(kv.memory(), before);
-    // Once the other account has gone to somebody else, the tower went with it.
-    take(&mut open_for(&kv, 4, C, other));
-    assert_eq!(last(&take(&mut open(&kv, 5, B))), Some(2));
 }
 
 #[test]

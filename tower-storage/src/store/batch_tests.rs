@@ -6,12 +6,16 @@ use {
         vote_tests::{A, beginner, decision},
         *,
     },
-    crate::{
-        testing::{Network, SharedKv, open},
-        votes::VoteViolation,
-    },
+    crate::testing::{Network, SharedKv, open},
     tandem_bls::Vote::{Finalize, Notarize, Skip},
-    tandem_fence::records::Record as _,
+    tandem_fence::{
+        error::RecordError,
+        history::check::VoteViolation,
+        owned_term::votes::Batch,
+        proofs::LeaderSlotClaim,
+        records::{Record as _, WindowRecord},
+    },
+    tandem_types::UnixMillis,
 };
 
 fn claim_slots(store: &mut VoteStore, slots: impl IntoIterator<Item = Slot>) -> Vec<LeaderSlotClaim> {
@@ -86,8 +90,8 @@ fn a_vote_is_written_even_if_a_later_root_in_the_batch_has_passed_it() {
 }
 
 #[test]
-fn the_claim_brings_the_vote_history_unless_its_reply_is_lost() {
-    for (plan, needs_a_read) in [(vec![], false), (vec![Network::ReplyLost], true)] {
+fn the_claim_brings_the_vote_history_even_if_its_reply_is_lost() {
+    for plan in [vec![], vec![Network::ReplyLost]] {
         let kv = SharedKv::new();
         let _sent = beginner(&kv, 1, 3).record_votes(decision(&[Skip { slot: 4 }], 3)).unwrap();
         let mut next = open(&kv, 2);
@@ -95,8 +99,7 @@ fn the_claim_brings_the_vote_history_unless_its_reply_is_lost() {
         kv.plan(&plan);
         next.claim(crate::testing::request(&seen)).unwrap();
         kv.always(Some(Network::Unavailable));
-        let expected = (!needs_a_read).then(|| vec![Skip { slot: 4 }]);
-        assert_eq!(next.open_history(0).ok().map(|recorded| recorded.votes), expected);
+        assert_eq!(next.open_history(0).unwrap().votes, [Skip { slot: 4 }]);
     }
 }
 
@@ -152,7 +155,9 @@ fn a_claim_of_an_earlier_term_gives_nothing_back() {
     let kv = SharedKv::new();
     let mut first = beginner(&kv, 1, 3);
     let claim = claim_slots(&mut first, [8]).remove(0);
-    let stale = claim.copy();
+    // A store with the same history yields an equal claim.
+    let stale = claim_slots(&mut beginner(&SharedKv::new(), 1, 3), [8]).remove(0);
+    assert_eq!(stale, claim);
     first.give_back(claim);
     first.release(UnixMillis(1)).unwrap();
     let mut second = next_validator(&kv, 2);

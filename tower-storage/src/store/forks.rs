@@ -17,8 +17,8 @@ use {
     serde::{Deserialize, Serialize},
     tandem_bls::VoteHistory,
     tandem_fence::{
-        protocol::{ReadHistoryHead, StoreView},
         records::{ChainKey, ChainRecord},
+        view::StoreView,
         votes::HistoryHead,
     },
     tandem_types::Slot,
@@ -248,13 +248,13 @@ impl VoteStore {
     pub(super) fn check_imports(&mut self) -> Result<(), StoreError> {
         let Some(reason) = self.chain.unplaced_import() else { return Ok(()) };
         self.seen = None;
-        Err(StoreError::Quarantined { store: self.kv.describe(), reason })
+        Err(StoreError::Quarantined { store: self.client.kv.describe(), reason })
     }
 
     fn read_heads(&mut self, chains: &[ChainRecord]) -> Result<Vec<Option<HistoryHead>>, StoreError> {
         let read = |index| {
             let keys = self.keys.clone().of_chain(ChainKey::of(chains, index));
-            self.answered(ReadHistoryHead::new(&keys)).map(|head| head.map(|head| head.value))
+            self.read_head(keys.votes()).map(|head| head.map(|head| head.value))
         };
         (0..chains.len().max(1)).map(read).collect()
     }

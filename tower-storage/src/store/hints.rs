@@ -1,19 +1,20 @@
-//! Reads and writes the vote store records that do not decide who may sign: heartbeats, each machine's status, and an
-//! operator's pause of automatic failover. Also deletes the records that `failover rehearse` leaves behind.
+//! Reads and writes the vote store records that do not decide who may sign: heartbeats, each machine's status and
+//! notes. Also deletes the records that `failover rehearse` leaves behind.
 
 use {
-    super::{OperationError, OwnedTerm, VoteStore},
-    crate::error::StoreError,
+    crate::{error::StoreError, store::VoteStore},
     std::{iter, time::Duration},
+    tandem_coordination::{
+        activity::{PairActivity, ReadActivity},
+        audit_log,
+        hints::{HeartbeatRecord, NoteRecord, PresenceRecord},
+    },
     tandem_fence::{
-        hints::{HeartbeatRecord, HoldRecord, NoteRecord, PresenceRecord},
+        error::Fault,
+        fence::Fence,
         keys::Keys,
-        kv::{Kv, Revision},
-        protocol::{
-            DeleteRehearsal, DropTower, Fault, Fence, Operation, PairActivity, PendingOperation, ReadActivity,
-            ReadNotes, SeenRevision, SetHold, Step, WriteHeartbeat, WritePresence, describe_owner,
-        },
-        records::OwnerRecord,
+        kv::{Compare, Kv, Op, Revision, Txn},
+        records::{OwnerRecord, Record, describe_owner},
     },
     tandem_types::{InstanceId, Pubkey, Slot, Term, UnixMillis},
 };
@@ -24,8 +25,7 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The writer of the voting machine's heartbeats. It is separate from `VoteStore`, so that they never delay a vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeartbeatWriter {
-    keys: Keys,
-    fence: Fence,
+    pub(super) fence: Box<Fence>,
 }
 
 /// The status that the identity's owner reports in each heartbeat.
@@ -48,10 +48,6 @@ pub enum HeartbeatError {
 }
 
 impl HeartbeatWriter {
-    pub(super) fn of(keys: &Keys, owned_term: &OwnedTerm) -> Self {
-        Self { keys: keys.clone(), fence: owned_term.held.fence }
-    }
-
     /// Returns the term of identity ownership that the heartbeats belong to.
     pub fn term(&self) -> Term {
         self.fence.term
@@ -67,15 +63,18 @@ impl HeartbeatWriter {
     ) -> Result<(), HeartbeatError> {
         let HeartbeatStatus { beat, tip, may_vote, finalizes } = sign;
         let record = HeartbeatRecord { term: self.fence.term, beat, tip, may_vote, finalizes, at };
-        once(kv, WriteHeartbeat::new(&self.keys, self.fence, &record), deadline).map_err(|skipped| match skipped {
-            AttemptError::Fault(Fault::Fenced { owner }) => HeartbeatError::Fenced {
+        // The write is fenced, so that the owner learns of a takeover early.
+        let txn = self.fence.guard(vec![Op::PutLeased { key: self.fence.keys.alive(), value: record.encode() }]);
+        let reply = kv.txn(&txn, deadline).map_err(|error| HeartbeatError::NoAnswer { reason: error.to_string() })?;
+        if reply.succeeded {
+            return Ok(());
+        }
+        Err(match self.fence.check_owner(&reply) {
+            Err(Fault::Fenced { owner }) if reply.answers(&txn) => HeartbeatError::Fenced {
                 by: describe_owner(owner.as_deref()),
                 successor: owner.filter(|owner| owner.handover.is_some()),
             },
-            AttemptError::Fault(fault @ Fault::Quarantined(_)) => {
-                HeartbeatError::NoAnswer { reason: fault.to_string() }
-            }
-            AttemptError::NoAnswer(reason) => HeartbeatError::NoAnswer { reason },
+            Ok(()) | Err(_) => HeartbeatError::NoAnswer { reason: "the store was replaced or is damaged".to_owned() },
         })
     }
 }
@@ -88,73 +87,53 @@ pub fn announce(
     presence: &PresenceRecord,
     deadline: Duration,
 ) -> bool {
-    once(kv, WritePresence::new(keys, instance, presence), deadline).is_ok()
+    kv.txn(&Txn::of(vec![Op::PutLeased { key: keys.machine(instance), value: presence.encode() }]), deadline).is_ok()
 }
 
 /// Reads the identity's owner and its heartbeat for a standby. It neither retries nor checks for a rollback.
 pub fn read_activity(kv: &mut dyn Kv, keys: &Keys, deadline: Duration) -> Option<PairActivity> {
-    once(kv, ReadActivity::new(keys), deadline).ok()
-}
-
-enum AttemptError {
-    Fault(Fault),
-    NoAnswer(String),
-}
-
-fn once<O: Operation>(kv: &mut dyn Kv, operation: O, deadline: Duration) -> Result<O::Output, AttemptError> {
-    let mut flight = PendingOperation::new(operation);
-    let answer = kv.txn(flight.txn(), deadline);
-    match flight.handle(&mut SeenRevision::default(), answer) {
-        Ok(Step::Done(output)) => Ok(output),
-        Ok(Step::Again(source)) => Err(AttemptError::NoAnswer(source.to_string())),
-        Err(fault) => Err(AttemptError::Fault(fault)),
-    }
+    let read = ReadActivity::new(keys);
+    read.interpret(&kv.txn(read.txn(), deadline).ok()?).ok()
 }
 
 /// The revisions of an identity's owner record and tower, read while no other machine was voting with that identity.
 pub(super) struct IdleOwner {
     pub keys: Keys,
     pub revision: Revision,
-    tower_revision: Revision,
+    pub tower_revision: Revision,
 }
 
 impl VoteStore {
     /// Switches to separate store keys and a throwaway identity for `failover rehearse`. Call it before any read.
     pub fn rehearsal(mut self, shadow: Pubkey) -> Self {
         self.keys = self.keys.rehearsal_of(&shadow);
-        self.identity = shadow;
         self
     }
 
     /// Deletes the records that `failover rehearse` has written.
     pub fn forget_rehearsal(&mut self, last_term: Term) -> Result<(), StoreError> {
-        let forget = DeleteRehearsal::new(&self.keys, self.instance, last_term);
-        self.answered(forget)
+        let keys = &self.keys;
+        assert!(keys.is_rehearsal(), "only a rehearsal may be forgotten");
+        let names = [keys.owner(), keys.claim(self.instance), keys.tower(), keys.window(), keys.intent(), keys.alive()];
+        // The log keeps no more entries than these, and they fit into etcd's limit of 128 operations.
+        let logs = (last_term.0.saturating_sub(audit_log::TERMS_KEPT)..=last_term.0).map(|term| keys.log(Term(term)));
+        self.send(&Txn::of(names.into_iter().chain(logs).map(|key| Op::Delete { key }).collect())).map(drop)
     }
 
     /// Reads the identity's owner, its heartbeat, whether automatic failover is paused, and each machine's status.
     pub fn pulse(&mut self) -> Result<PairActivity, StoreError> {
-        let read = ReadActivity::new(&self.keys);
-        self.answered(read)
+        self.activity(&ReadActivity::new(&self.keys))
+    }
+
+    fn activity(&mut self, read: &ReadActivity) -> Result<PairActivity, StoreError> {
+        let reply = self.send(read.txn())?;
+        self.checked(read.interpret(&reply))
     }
 
     /// Reads the audit log entries other than changes of the identity's owner, oldest first.
     pub fn notes(&mut self) -> Result<Vec<NoteRecord>, StoreError> {
-        let read = ReadNotes::new(&self.keys);
-        self.answered(read)
-    }
-
-    /// Forbids automatic failover or allows it again, and returns the stored record.
-    pub fn set_hold(&mut self, requested: HoldRecord) -> Result<HoldRecord, StoreError> {
-        loop {
-            let before = self.pulse()?.hold;
-            let count = before.as_ref().map_or(0, |hold| hold.value.count) + 1;
-            let hold = HoldRecord { count, ..requested.clone() };
-            let set = SetHold::new(&self.keys, before.map_or(0, |hold| hold.mod_revision), &hold);
-            if self.answered(set)? {
-                return Ok(hold);
-            }
-        }
+        let entries = self.send(&audit_log::read(self.keys.notes()))?.reads.concat();
+        Ok(entries.iter().filter_map(|entry| NoteRecord::decode(&entry.value).ok()).collect())
     }
 
     /// Deletes the stored tower with an audit entry, once the lockouts of all lost votes have expired. The identity's
@@ -162,19 +141,24 @@ impl VoteStore {
     pub(super) fn drop_tower(&mut self, owners: &[IdleOwner], note: &NoteRecord) -> Result<bool, StoreError> {
         // The binding tower may be stored under the vote account's previous identity.
         let Some(IdleOwner { keys, revision, tower_revision }) = owners.last() else { return Ok(false) };
-        self.answered(DropTower::new(keys, *revision, *tower_revision, note))
+        let read = [(keys.owner(), *revision), (keys.tower(), *tower_revision)];
+        let compares = read.map(|(key, mod_revision)| Compare { key, mod_revision }).to_vec();
+        let then = vec![Op::Delete { key: keys.tower() }, audit_log::note_repair(keys, *tower_revision, note)];
+        let reply = self.send(&Txn { compares, then, otherwise: vec![Op::get(keys.tower())] })?;
+        // Without a tower, an earlier copy of this transaction has succeeded, or there was none to begin with.
+        Ok(reply.succeeded || reply.get(&keys.tower()).is_none())
     }
 
     /// Checks that no other machine votes under the vote account's current or previous identity. Returns the revisions
     /// of their owner records, or `None` if one does. Only a heartbeat written during this call shows that a machine is
     /// alive, because a restored backup can contain an old heartbeat.
     pub(super) fn idle_owners(&mut self) -> Result<Option<Vec<IdleOwner>>, StoreError> {
-        let before = self.keys.before().map(|(_, keys)| keys.clone());
+        let before = self.keys.before().cloned();
         let mut found = vec![];
         for keys in iter::once(self.keys.clone()).chain(before) {
             let mut last_read = None;
             let (owner, tower_revision) = loop {
-                let PairActivity { owner, beat, tower_revision, .. } = self.answered(ReadActivity::new(&keys))?;
+                let PairActivity { owner, beat, tower_revision, .. } = self.activity(&ReadActivity::new(&keys))?;
                 let is_anothers = |owner: &OwnerRecord| {
                     !owner.released && owner.moved_to.is_none() && owner.instance != self.instance
                 };
@@ -185,15 +169,11 @@ impl VoteStore {
                 match last_read.replace((other.mod_revision, beat)) {
                     Some((_, last_heartbeat)) if beat > last_heartbeat => return Ok(None),
                     Some((last_owner, _)) if last_owner == other.mod_revision => break (owner, tower_revision),
-                    Some(_) | None => self.retry_clock.pause(HEARTBEAT_TIMEOUT),
+                    Some(_) | None => self.client.retry_clock.pause(HEARTBEAT_TIMEOUT),
                 }
             };
             found.push(IdleOwner { keys, revision: owner.map_or(0, |owner| owner.mod_revision), tower_revision });
         }
         Ok(Some(found))
-    }
-
-    pub(super) fn answered<O: Operation>(&mut self, operation: O) -> Result<O::Output, StoreError> {
-        self.drive(operation).map_err(|ended: OperationError| self.store_error(ended))
     }
 }

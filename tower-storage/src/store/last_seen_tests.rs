@@ -6,8 +6,14 @@ use {
         tests::{claim, owner, record},
         *,
     },
-    crate::testing::{SharedKv, open},
-    tandem_fence::{hints::NoteRecord, memory::MemoryKv},
+    crate::{
+        MemoryKv,
+        error::ClaimError,
+        testing::{SharedKv, open},
+    },
+    tandem_coordination::hints::NoteRecord,
+    tandem_fence::{error::RecordError, tower::decision::Tower},
+    tandem_types::UnixMillis,
 };
 
 /// Opens the vote store as a restarted process would, remembering the newest revision and vote that `before` saw.
@@ -183,7 +189,7 @@ fn the_tower_of_an_owner_at_work_is_not_forgotten() {
     let _ = record(&mut active, 1).unwrap();
     // This machine has seen newer votes in another store.
     let mut other = open(&kv, 2);
-    other.retry_clock = heartbeating(&kv, claimed.heartbeat_writer);
+    other.client.retry_clock = heartbeating(&kv, claimed.heartbeat_writer);
     other.remember(&LastSeen { store_id: Some(1), term: Term(8), newest_vote: Some(90), ..LastSeen::default() });
     is_quarantined(&mut other);
     assert!(other.trust().is_err());

@@ -9,13 +9,11 @@ mod tests;
 use {
     super::{ClaimRequest, Record, StoreSnapshot, StoredHistory, VoteStore},
     crate::{
-        error::{RecordError, StoreError},
-        tower::StoredTower,
+        error::StoreError,
         tower_relation::{TowerRelation, relation},
-        votes::HistoryWindows,
     },
     tandem_bls::{Vote, VoteHistory},
-    tandem_fence::records::Preference,
+    tandem_fence::{error::RecordError, history::HistoryWindows, records::Preference, tower::StoredTower},
     tandem_types::{NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot, Term, UnixMillis},
 };
 
@@ -93,7 +91,7 @@ impl ClaimRequest {
 impl VoteStore {
     /// Returns the identity whose votes this vote store records.
     pub fn identity(&self) -> Pubkey {
-        self.identity
+        self.keys.identity()
     }
 
     /// Compares a vote history or tower file with the vote store, whose latest read is `snapshot`. Writes nothing.
@@ -133,11 +131,11 @@ impl VoteStore {
     pub fn vote_file(&mut self, snapshot: &StoreSnapshot) -> Result<Option<VoteFile>, StoreError> {
         Ok(match snapshot.record() {
             None => None,
-            Some(Record::Tower(_)) if snapshot.signed_by != Some(self.identity) => None,
+            Some(Record::Tower(_)) if snapshot.signed_by != Some(self.keys.identity()) => None,
             Some(Record::Tower(tower)) => Some(VoteFile::Tower(Box::new(tower.clone()))),
             Some(Record::Votes(_)) => {
                 let StoredHistory { closed: root, votes, .. } = self.inspect_history()?.unwrap_or_default();
-                let mut history = VoteHistory { node: self.identity, root, ..VoteHistory::default() };
+                let mut history = VoteHistory { node: self.keys.identity(), root, ..VoteHistory::default() };
                 for vote in votes {
                     history.votes.entry(vote.slot()).or_default().push(vote);
                 }

@@ -6,7 +6,8 @@ use {
         error::{RecoverError, StoreError},
         last_seen::LastSeen,
     },
-    tandem_fence::{hints::NoteRecord, protocol::SeenRevision},
+    tandem_coordination::hints::NoteRecord,
+    tandem_fence::client::SeenRevision,
     tandem_types::Slot,
 };
 
@@ -16,8 +17,8 @@ impl VoteStore {
     pub fn trust(&mut self) -> Result<StoreSnapshot, StoreError> {
         let before = self.known();
         self.quarantine = None;
-        self.seen_revision = SeenRevision::default();
-        self.kv.adopt();
+        self.client.seen_revision = SeenRevision::default();
+        self.client.kv.adopt();
         let read = self.read();
         if read.is_err() {
             self.restore_last_seen(&before);
@@ -38,7 +39,7 @@ impl VoteStore {
     /// Replaces this machine's last-seen state of the vote store with `known`, even if that is older.
     pub(super) fn set_last_seen(&mut self, known: &LastSeen) {
         self.seen = None;
-        self.seen_revision = SeenRevision { store_id: known.store_id, revision: known.revision };
+        self.client.seen_revision = SeenRevision { store_id: known.store_id, revision: known.revision };
         (self.newest_vote, self.highest_watermark) = (known.newest_vote, known.highest_watermark);
         (self.newest_term, self.accepted) = (known.term, known.accepted);
         self.quarantine = known.quarantine.clone();
@@ -76,10 +77,10 @@ impl VoteStore {
     fn with_reset<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T, RecoverError>) -> Result<T, RecoverError> {
         let before = self.known();
         self.set_last_seen(&LastSeen::default());
-        self.kv.adopt();
+        self.client.kv.adopt();
         let done = self.select_chain().map_err(RecoverError::from).and_then(|()| act(self));
         match &done {
-            Ok(_) => self.owned_term = Err("the store's record was given up".into()),
+            Ok(_) => self.ownership = Err("the store's record was given up".into()),
             Err(_) => self.restore_last_seen(&before),
         }
         done

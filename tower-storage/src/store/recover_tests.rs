@@ -9,10 +9,12 @@ use {
     crate::{
         error::RecoverError,
         testing::{SharedKv, open},
-        votes::VoteViolation,
     },
+    std::time::Duration,
     tandem_bls::Vote::{Finalize, Notarize, Skip},
-    tandem_fence::{hints::NoteRecord, records::Nonce},
+    tandem_coordination::hints::NoteRecord,
+    tandem_fence::{error::RecordError, history::check::VoteViolation, records::Nonce},
+    tandem_types::UnixMillis,
 };
 
 /// If `failover recover` forbids votes in some slots while another machine is voting, the next owner must obey that.
@@ -25,7 +27,7 @@ fn slots_that_were_given_up_beside_an_owner_at_work_are_closed_for_the_next_one(
     let _ = active.record_votes(decision(&[Notarize { slot: 8, block: A }], 0)).unwrap();
 
     let mut other = open(&kv, 2);
-    other.retry_clock = heartbeating(&kv, claimed.heartbeat_writer);
+    other.client.retry_clock = heartbeating(&kv, claimed.heartbeat_writer);
     let note = NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recover".into() };
     assert_eq!(other.forget_tower(20, None, &note), Ok(true));
     let _ = active.record_votes(decision(&[Notarize { slot: 9, block: A }], 0)).expect("it goes on");
@@ -64,7 +66,7 @@ fn a_record_begins_behind_the_last_vote_that_a_person_knows() {
     claim(&mut other);
     assert_eq!(other.open_history(0).unwrap().closed, 25);
 
-    other.retry_clock = heartbeating(&kv, claim(&mut open(&kv, 3)).heartbeat_writer);
+    other.client.retry_clock = heartbeating(&kv, claim(&mut open(&kv, 3)).heartbeat_writer);
     assert_eq!(other.begin_after(40, &note), Err(RecoverError::Owned));
 }
 
@@ -137,7 +139,7 @@ fn an_owner_that_has_just_claimed_is_at_work() {
     let mut owner = open(&kv, 1);
     let heartbeat_writer = claim(&mut owner).heartbeat_writer;
     let mut other = open(&kv, 2);
-    other.retry_clock = heartbeating(&kv, heartbeat_writer);
+    other.client.retry_clock = heartbeating(&kv, heartbeat_writer);
     assert_eq!(other.begin_after(20, &note), Err(RecoverError::Owned));
     assert_eq!(owner.open_history(0), Ok(StoredHistory { closed: 0, newest: None, votes: vec![] }));
 }

@@ -1,48 +1,113 @@
 //! Ends this process's ownership of the identity: releases it, or completes the audit entry after a planned handover.
 
 use {
-    super::{OperationError, VoteStore},
-    crate::error::StoreError,
+    super::Ownership,
+    crate::{error::StoreError, store::VoteStore},
+    tandem_coordination::{
+        audit_log::LogRecord,
+        directives::{Command, Directives, StoredDirectives},
+        legacy,
+    },
     tandem_fence::{
-        protocol::{CompleteLog, Fault, Release},
-        records::LogRecord,
+        error::Fault,
+        fence::Extras,
+        keys::Keys,
+        kv::{Compare, Txn},
+        records::{Nonce, Record, ReleaseCause, describe_owner},
     },
     tandem_types::UnixMillis,
 };
 
 impl VoteStore {
     /// Releases the identity. Lock the signing keys first. Whatever the result, this process records nothing more.
+    ///
+    /// If a planned handover has overtaken the release, only the audit entry is completed. That counts as success,
+    /// except for a silence or an exit, whose directive is then not stored.
     pub fn release(&mut self, at: UnixMillis) -> Result<(), StoreError> {
-        let is_handed_over = self.handed_over.is_some();
-        let owned_term = match std::mem::replace(&mut self.owned_term, Err("it was given back".to_owned())) {
-            Ok(owned_term) => owned_term,
+        let (mut ownership, taken_by) = match std::mem::replace(&mut self.ownership, Err("it was given back".into())) {
+            Ok(ownership) => (ownership, None),
             Err(why) => {
-                self.owned_term = Err(why);
-                self.handed_over.take().ok_or(StoreError::NotOwner)?
+                self.ownership = Err(why);
+                self.handed_over.take().map(|(ownership, by)| (ownership, Some(by))).ok_or(StoreError::NotOwner)?
             }
         };
-        let log = LogRecord {
-            released_at: Some(at),
-            last_vote_slot: owned_term.last_vote(),
-            watermark: owned_term.held.watermark.max(owned_term.leader_slots.highest()),
-            ..owned_term.log
+        let Ownership { term, log, .. } = &mut ownership;
+        (log.released_at, log.last_vote_slot) = (Some(at), term.stored().last_vote);
+        log.watermark = term.stored().watermark.max(term.highest_leader_slot());
+        let by = match taken_by {
+            Some(by) => by,
+            None => match self.write_release(&mut ownership) {
+                Err(Fault::Fenced { owner: Some(owner) }) if owner.handover.is_some() => {
+                    self.remember_refusal();
+                    describe_owner(Some(&owner))
+                }
+                released => return self.checked(released),
+            },
         };
-        let (fence, highest_used) = (owned_term.held.fence, owned_term.leader_slots.highest().unwrap_or(0));
-        let release = Release::new(&self.keys, fence, &owned_term.owner, &log);
-        let release = release.giving_back(&self.keys, &owned_term.held, highest_used, self.retry_clock.nonce());
-        match (!is_handed_over).then(|| self.drive(release)) {
-            Some(Err(OperationError::Fault(Fault::Fenced { owner: Some(owner) }))) if owner.handover.is_some() => {}
-            Some(released) => return released.map_err(|ended| self.store_error(ended)),
-            None => {}
-        }
-        self.answered(CompleteLog::new(&self.keys, fence, &log))
+        let key = self.keys.log(ownership.log.term);
+        let compares = vec![Compare { key: key.clone(), mod_revision: ownership.term.fence().revision }];
+        self.send(&Txn { compares, ..Txn::of(vec![ownership.entry().put(key)]) })?;
+        if ownership.directives_after(Nonce::default()).is_some() { Err(StoreError::Fenced { by }) } else { Ok(()) }
     }
 
-    /// Sets the reason that the next release of the identity writes to the audit log.
-    pub fn explain(&mut self, reason: String) {
-        if let Some(owned_term) = self.owned_term.as_mut().ok().or(self.handed_over.as_mut()) {
-            owned_term.log.ended = Some(reason);
+    /// Sets the cause and the reason that the next release of the identity stores.
+    pub fn explain(&mut self, cause: ReleaseCause, reason: &str) {
+        if let Some(ownership) = self.ownership.as_mut().ok().or(self.handed_over.as_mut().map(|ended| &mut ended.0)) {
+            ownership.why = Some((cause, reason.to_owned()));
         }
+    }
+
+    pub(super) fn write_release(&mut self, ownership: &mut Ownership) -> Result<(), Fault> {
+        self.client.gave_up_at = None;
+        let fence = ownership.term.fence().clone();
+        loop {
+            let extras = ownership.release_extras(&fence.keys, self.client.retry_clock.nonce());
+            let (compares, label) = (extras.compares.clone(), ownership.label());
+            let released = ownership.term.release(&mut self.client, label, extras);
+            let (Err(Fault::Fenced { .. }), Some(reply)) = (&released, &self.client.last_refusal) else {
+                return released;
+            };
+            fence.check_owner(reply)?;
+            if compares.iter().all(|compare| reply.revision_of(&compare.key) == compare.mod_revision) {
+                return released;
+            }
+            // We still own the identity, and the directives have changed during the term.
+            ownership.directives = StoredDirectives::decode(&fence.keys, reply);
+        }
+    }
+}
+
+impl Ownership {
+    fn release_extras(&self, keys: &Keys, nonce: Nonce) -> Extras {
+        let stored = &self.directives;
+        let mut extras = Extras { writes: vec![self.entry().put(keys.log(self.log.term))], ..Extras::default() };
+        if let Some(after) = self.directives_after(nonce) {
+            extras.compares = stored.holds_unchanged.iter().chain(&stored.record_unchanged).cloned().collect();
+            extras.writes.extend(stored.writes(keys, after, self.log.term, nonce));
+            extras.reads = StoredDirectives::sources(keys);
+        }
+        extras
+    }
+
+    /// Returns the directives after the release, or `None` if its cause changes none.
+    fn directives_after(&self, nonce: Nonce) -> Option<Directives> {
+        let command = Some(Command { by: self.log.host.clone(), at: self.log.released_at?, id: nonce.0 });
+        match self.why.as_ref()?.0 {
+            ReleaseCause::Silence => Some(Directives { silence: command, ..self.directives.merged.clone() }),
+            ReleaseCause::Exit => Some(Directives { exit: command, ..self.directives.merged.clone() }),
+            ReleaseCause::Operator | ReleaseCause::Handover | ReleaseCause::Failback | ReleaseCause::Failure => None,
+        }
+    }
+
+    /// Returns the release's cause and text. A tool repeats a silence, because older versions read only the last text.
+    fn label(&self) -> Option<(ReleaseCause, String)> {
+        let silence = self.directives.merged.silence.as_ref().map(|_| ReleaseCause::Silence);
+        let cause = silence.or(self.why.as_ref().map(|(cause, _)| *cause))?;
+        Some((cause, legacy::label(cause, self.why.as_ref().map_or(&self.log.reason, |(_, reason)| reason))))
+    }
+
+    fn entry(&self) -> LogRecord {
+        LogRecord { ended: self.label().map(|(_, text)| text), ..self.log.clone() }
     }
 }
 
@@ -54,11 +119,12 @@ mod tests {
             tests::{claim, owner, record},
         },
         crate::{
-            error::{ClaimError, RecordError},
+            error::ClaimError,
             testing::{SharedKv, open, request},
         },
         std::time::Duration,
-        tandem_fence::protocol::ClaimOptions,
+        tandem_coordination::directives::ClaimOptions,
+        tandem_fence::{error::RecordError, records::ReleaseCause},
         tandem_types::UnixMillis,
     };
 
@@ -67,17 +133,20 @@ mod tests {
         for (is_planned, has_noticed) in [(true, true), (true, false), (false, true), (false, false)] {
             let kv = SharedKv::new();
             let (mut old, mut new) = (owner(&kv, 1, &[1, 2]), open(&kv, 2));
-            let options = ClaimOptions { handover: is_planned.then(String::new), ..ClaimOptions::default() };
+            let options = ClaimOptions {
+                handover: is_planned.then(|| (ReleaseCause::Handover, String::new())),
+                ..ClaimOptions::default()
+            };
             let snapshot = new.read().unwrap();
             new.claim(ClaimRequest { options, ..request(&snapshot) }).unwrap();
             if has_noticed {
                 let Err(RecordError::Fenced { successor, .. }) = record(&mut old, 3) else { panic!("not fenced") };
                 assert_eq!(successor.is_some(), is_planned);
             }
-            old.explain("why".into());
+            old.explain(ReleaseCause::Failback, "why");
             assert_eq!(old.release(UnixMillis(5)).is_ok(), is_planned);
             let entry = new.history().unwrap().remove(0);
-            let expected = is_planned.then(|| ("why".to_owned(), 2));
+            let expected = is_planned.then(|| ("cause=failback; why".to_owned(), 2));
             assert_eq!(entry.ended.zip(entry.last_vote_slot), expected);
             assert!(record(&mut new, 3).is_ok() && !new.read().unwrap().owner.unwrap().released);
         }

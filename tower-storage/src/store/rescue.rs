@@ -5,11 +5,13 @@
 
 use {
     super::{ClaimRequest, VoteStore},
-    crate::error::{ClaimError, RecordError, RecoverError, StoreError},
+    crate::error::{ClaimError, RecoverError, StoreError},
     std::collections::BTreeMap,
+    tandem_coordination::{hints::NoteRecord, legacy::RESCUE_HOST},
     tandem_fence::{
-        hints::{NoteRecord, ReleaseCause},
+        error::RecordError,
         kv::{KeyValue, Op, Txn},
+        records::ReleaseCause,
     },
     tandem_types::{Slot, Term, UnixMillis},
 };
@@ -46,24 +48,23 @@ impl VoteStore {
         let snapshot = self.read()?;
         let closed = tip.saturating_add(SLOTS_AHEAD_MAX);
         let reason = format!("rescue: two etcd members were lost; slots up to {closed} are closed");
-        let request = ClaimRequest::of_command(&snapshot, HOST, tip, reason.clone(), at);
+        let request = ClaimRequest::of_command(&snapshot, RESCUE_HOST, tip, reason.clone(), at);
         self.claim(ClaimRequest { term_seen: Term(request.term_seen.0 + TERMS_AHEAD_MAX), ..request })?;
         if self.watermark() < Some(closed) {
             drop(self.claim_leader_slot(closed)?);
         }
         if is_alpenglow {
-            self.close_history(closed)?;
+            self.as_owner(|term, client| term.close_history(client, closed))?;
         }
-        self.explain(ReleaseCause::Failure.label("the store was rescued"));
+        self.explain(ReleaseCause::Failure, "the store was rescued");
         self.release(at)?;
         if !is_alpenglow {
-            self.forget_tower(closed, None, &NoteRecord { at, by: HOST.to_owned(), what: reason })?;
+            self.forget_tower(closed, None, &NoteRecord { at, by: RESCUE_HOST.to_owned(), what: reason })?;
         }
         Ok(closed)
     }
 }
 
-const HOST: &str = "validator pair rescue";
 /// The number of slots past the tip in which `validator pair rescue` forbids votes and blocks. The dead machine may
 /// have reserved 16 slots plus a leader window ahead, and the surviving machine's tip may lag by 8 slots.
 const SLOTS_AHEAD_MAX: Slot = 32;

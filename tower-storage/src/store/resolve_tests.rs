@@ -5,10 +5,17 @@ use {
         tests::{claim, owner, record},
         *,
     },
-    crate::testing::{FakeClock, Network, SharedKv, open},
-    std::sync::{Arc, Mutex},
+    crate::{
+        error::ClaimError,
+        testing::{FakeClock, Network, SharedKv, open},
+    },
+    std::{
+        sync::{Arc, Mutex},
+        time::Duration,
+    },
     tandem_fence::{
-        kv::{Txn, TxnReply},
+        error::RecordError,
+        kv::{KvError, Txn, TxnReply},
         records::Nonce,
     },
 };
@@ -49,23 +56,33 @@ fn what_a_clone_of_this_process_wrote_is_not_ours() {
 
     // A clone made during a term shares that term, but only one of the two gets a leader slot.
     let kv = SharedKv::new();
-    let mut store = owner(&kv, 1, &[1]);
-    let mut clone = open(&kv, 1);
-    clone.set_last_seen(&store.known());
-    let Ok(owned_term) = &store.owned_term else { panic!("an owner") };
-    clone.owned_term = Ok(OwnedTerm {
-        history_at_claim: None,
-        leader_slots: owned_term.leader_slots.clone(),
-        held: owned_term.held,
-        owner: owned_term.owner.clone(),
-        log: owned_term.log.clone(),
-        tower: owned_term.tower.clone(),
-        base: Tower::default(),
-        votes: None,
-    });
+    let request = crate::testing::request(&seen);
+    let mut both = [open(&kv, 1), open(&kv, 1)];
+    both.iter_mut().for_each(|store| drop(store.read()));
+    for store in &mut both {
+        // With equal nonces both take the one claim for their own, which leaves them in the same state.
+        store.client.retry_clock = Box::new(FixedNonce);
+        store.claim(request.clone()).unwrap();
+        store.client.retry_clock = Box::new(FakeClock::default());
+    }
+    let [mut store, mut clone] = both;
     let _ = clone.claim_leader_slot(9).unwrap();
     let refused = store.claim_leader_slot(9);
     assert!(matches!(refused, Err(RecordError::Quarantined { .. })), "{refused:?}");
+}
+
+struct FixedNonce;
+
+impl RetryClock for FixedNonce {
+    fn now(&mut self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn pause(&mut self, _: Duration) {}
+
+    fn nonce(&mut self) -> Nonce {
+        Nonce(1)
+    }
 }
 
 /// A shared clock that the test advances to simulate a paused process.
@@ -110,7 +127,7 @@ fn owner_whose_calls_take(seconds: &[u64]) -> (VoteStore, SharedKv) {
     let (kv, clock, spans) = (SharedKv::new(), Clock::default(), Arc::new(Mutex::new(Vec::new())));
     let stopped = PausedKv { kv: kv.clone(), clock: clock.clone(), spans: spans.clone() };
     let mut store = open(&kv, 1);
-    (store.kv, store.retry_clock) = (Box::new(stopped), Box::new(clock));
+    (store.client.kv, store.client.retry_clock) = (Box::new(stopped), Box::new(clock));
     claim(&mut store);
     *spans.lock().unwrap() = seconds.iter().rev().map(|seconds| Duration::from_secs(*seconds)).collect();
     (store, kv)
@@ -141,9 +158,9 @@ fn reads_ahead_of_a_vote_do_not_make_an_owner_outstay_the_write_timeout() {
     let kv = SharedKv::new();
     let mut store = owner(&kv, 1, &[1]);
     kv.always(Some(Network::Unavailable));
-    let began = store.retry_clock.now();
+    let began = store.client.retry_clock.now();
     assert!((0..3).all(|_| store.read().is_err()));
     assert!(matches!(record(&mut store, 2), Err(RecordError::StoreLost { .. })));
-    let took = store.retry_clock.now() - began;
+    let took = store.client.retry_clock.now() - began;
     assert!((4..7).contains(&took.as_secs()), "{took:?}");
 }

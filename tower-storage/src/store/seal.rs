@@ -4,19 +4,13 @@
 //! transaction locks out any owner and reads the votes, so the votes cannot change afterwards.
 
 use {
-    super::{Claim, ClaimRequest, StoreSnapshot, VoteStore},
-    crate::error::ClaimError,
+    super::claim::Purpose,
+    crate::{
+        error::ClaimError,
+        store::{Claim, ClaimRequest, StoreSnapshot, VoteStore},
+    },
     tandem_types::UnixMillis,
 };
-
-/// The reason for claiming the identity, which decides whether a sealed (exported) vote store refuses the claim.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Purpose {
-    /// The identity is claimed to vote or to import votes, which is refused after `vote-history export --seal`.
-    Use,
-    Seal,
-    Unseal,
-}
 
 impl VoteStore {
     /// Stops all voting from this vote store until it is unsealed. Fails if the identity's owner has changed since
@@ -40,7 +34,7 @@ impl VoteStore {
         assert!(self.vote_account().is_some(), "the seal is in the vote account's record");
         let reason = if purpose == Purpose::Seal { "the store was sealed" } else { "the seal was lifted" };
         let request = ClaimRequest::of_command(snapshot, command, snapshot.last_vote().unwrap_or(0), reason.into(), at);
-        let claim = self.claim_for(request, purpose)?;
+        let claim = self.claim_for(&request, purpose)?;
         // The claim has done the work. Without the release, the store only goes on naming this command as its owner.
         if let Err(error) = self.release(at) {
             tracing::warn!("{reason}, but the identity was not released: {error}");
@@ -54,7 +48,6 @@ mod tests {
     use {
         super::*,
         crate::{
-            error::RecordError,
             store::{
                 tests::claim,
                 vote_tests::{beginner, decision},
@@ -62,6 +55,7 @@ mod tests {
             testing::{SharedKv, open, request},
         },
         tandem_bls::Vote::Skip,
+        tandem_fence::error::RecordError,
     };
 
     #[test]

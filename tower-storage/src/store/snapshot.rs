@@ -1,13 +1,17 @@
 //! Defines the decoded result of one read of the vote store.
 
 use {
-    crate::tower::StoredTower,
+    tandem_coordination::{
+        directives::Directives,
+        facts::{FileFacts, StoreFacts},
+        intent::IntentRecord,
+    },
     tandem_fence::{
         kv::Revision,
-        records::{IntentRecord, OwnerRecord, WindowRecord},
+        records::{OwnerRecord, WindowRecord},
+        tower::StoredTower,
         votes::HistoryHead,
     },
-    tandem_role::{StoreFacts, event::FileFacts},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -45,6 +49,10 @@ pub struct StoreSnapshot {
     pub accepted: bool,
     /// Whether the votes were exported with `--seal`, after which no machine may claim the identity.
     pub is_sealed: bool,
+    /// The operator's directives, or the reason why they cannot be read, which forbids every claim.
+    pub directives: Result<Directives, String>,
+    /// The newest revision of the directives record and of the old hold key.
+    pub directives_revision: Revision,
 }
 
 impl StoreSnapshot {
@@ -73,6 +81,8 @@ impl StoreSnapshot {
             beat: self.beat,
             accepted: self.accepted,
             is_sealed: self.is_sealed,
+            directives: self.directives.clone(),
+            directives_revision: self.directives_revision,
             file: FileFacts::Nothing,
         }
     }

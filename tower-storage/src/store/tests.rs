@@ -1,5 +1,6 @@
 //! Tests the vote store in normal use and under faults.
 
+mod fencing;
 mod hints;
 mod mirror;
 mod model;
@@ -8,18 +9,28 @@ mod races;
 use {
     super::*,
     crate::{
-        check::{Violation, after_vote},
-        decision::{TowerVoteDecision, TowerVoteKind},
+        error::ClaimError,
         file::FileKv,
         retry_clock::SystemRetryClock,
         testing::{Network, SharedKv, TestSigner, open, open_with, request, vote},
-        tower::TowerSigner,
+    },
+    std::time::Duration,
+    tandem_coordination::{
+        hints::{HoldRecord, NoteRecord, PresenceRecord},
+        intent::IntentRecord,
     },
     tandem_fence::{
-        hints::{HoldRecord, NoteRecord, PresenceRecord},
+        error::RecordError,
         kv::{Op, Txn},
-        protocol::DropTower,
+        owned_term::votes::Batch,
+        proofs::RecordedTowerVote,
+        tower::{
+            TowerSigner,
+            check::{Violation, after_vote},
+            decision::{Tower, TowerVoteDecision, TowerVoteKind},
+        },
     },
+    tandem_types::UnixMillis,
 };
 
 pub(super) fn claim(store: &mut VoteStore) -> Claim {
@@ -178,42 +189,6 @@ fn a_late_vote_that_arrives_before_the_next_claim_is_found_by_it() {
     let claimed = claim(&mut store);
     assert_eq!(claimed.tower.unwrap().last_slot(), Some(2), "never released, but stricter does no harm");
     assert!(matches!(record(&mut store, 2), Err(RecordError::Violation(_))));
-}
-
-#[test]
-fn a_paused_owner_wakes_up_and_can_record_nothing() {
-    let kv = SharedKv::new();
-    let mut old = owner(&kv, 1, &[1]);
-    let mut new = owner(&kv, 2, &[2]);
-    assert_eq!(new.term(), Some(Term(2)));
-    let before = kv.memory();
-    let Err(RecordError::Fenced { by, .. }) = record(&mut old, 2) else { panic!("it must be fenced") };
-    assert!(by.contains("term 2"), "{by}");
-    assert!(matches!(old.claim_leader_slot(99), Err(RecordError::NotOwner { .. })));
-    let mut also_old = owner(&SharedKv::new(), 1, &[1]);
-    assert!(also_old.claim_leader_slot(5).is_ok());
-    assert_eq!(old.release(UnixMillis(1)), Err(StoreError::NotOwner));
-    assert_eq!(kv.memory(), before);
-    assert!(record(&mut new, 3).is_ok());
-}
-
-#[test]
-fn a_paused_owner_is_fenced_even_before_the_new_one_has_voted() {
-    let kv = SharedKv::new();
-    let mut old = owner(&kv, 1, &[1]);
-    let mut new = owner(&kv, 2, &[]);
-    assert!(matches!(record(&mut old, 2), Err(RecordError::Fenced { .. })));
-    assert_eq!(new.tower().unwrap().last_slot(), Some(1));
-    assert!(record(&mut new, 2).is_ok());
-}
-
-#[test]
-fn a_paused_owner_cannot_claim_a_leader_slot_either() {
-    let kv = SharedKv::new();
-    let mut old = owner(&kv, 1, &[1]);
-    let mut new = owner(&kv, 2, &[]);
-    assert!(matches!(old.claim_leader_slot(7), Err(RecordError::Fenced { .. })));
-    assert!(new.claim_leader_slot(7).is_ok());
 }
 
 #[test]
@@ -386,7 +361,7 @@ fn intents_logs_and_history() {
     };
     assert_eq!(standby.write_intent(snapshot.owner_revision, intent.clone()), Ok(None));
     assert_eq!(active.read().unwrap().intent, Some(intent.clone()));
-    active.explain("restart, 26 ms".into());
+    active.explain(ReleaseCause::Failback, "26 ms");
     let _ = active.claim_leader_slot(3).unwrap();
     active.release(UnixMillis(99)).unwrap();
     let changed = standby.write_intent(snapshot.owner_revision, intent).unwrap().unwrap();
@@ -395,7 +370,7 @@ fn intents_logs_and_history() {
     let history = standby.history().unwrap();
     let actual: Vec<_> = history.iter().map(|log| (log.term.0, log.last_vote_slot, log.watermark)).collect();
     assert_eq!(actual, [(1, Some(7), Some(3)), (2, None, None)]);
-    assert_eq!((history[0].reason.as_str(), history[0].ended.as_deref()), ("test", Some("restart, 26 ms")));
+    assert_eq!((history[0].reason.as_str(), history[0].ended.as_deref()), ("test", Some("cause=failback; 26 ms")));
     assert_eq!(history[0].released_at, Some(UnixMillis(99)));
 }
 

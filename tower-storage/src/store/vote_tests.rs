@@ -1,15 +1,20 @@
 //! Tests that the Alpenglow votes of successive owners never contradict each other, despite lost or late messages.
 
 use {
-    super::{tests::claim, votes::RecordedVotes, *},
-    crate::{
-        testing::{Network, SharedKv, TestSigner, network, open, request, vote_account},
-        tower::TowerSigner,
-        votes::{ProposedVote, VoteDecision, VoteViolation},
-    },
+    super::{tests::claim, *},
+    crate::testing::{Network, SharedKv, TestSigner, network, open, request, vote_account},
     proptest::prelude::*,
-    tandem_bls::Vote::{self, Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
-    tandem_types::{BlockId, Hash},
+    tandem_bls::{
+        Vote,
+        Vote::{Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
+    },
+    tandem_fence::{
+        error::RecordError,
+        history::{ProposedVote, VoteDecision, check::VoteViolation},
+        proofs::RecordedVotes,
+        tower::TowerSigner,
+    },
+    tandem_types::{BlockId, Hash, UnixMillis},
 };
 
 pub(super) const A: BlockId = BlockId(Hash::new_from_array([1; 32]));
@@ -214,7 +219,7 @@ fn a_late_copy_takes_nothing_back() {
     kv.plan(&[Network::Late]);
     let _sent = votes.map(|vote| store.record_votes(decision(&[vote], 0)).unwrap());
     kv.deliver(0);
-    assert_eq!(store.open_history(0).unwrap().votes, votes);
+    assert_eq!(store.inspect_history().unwrap().unwrap().votes, votes);
 }
 
 #[derive(Clone, Debug)]

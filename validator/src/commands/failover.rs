@@ -3,6 +3,7 @@
 mod hold;
 mod plan;
 mod rehearse;
+mod reset_directives;
 mod run;
 mod show;
 
@@ -32,6 +33,7 @@ pub fn failover(ledger: &Path, command: &FailoverCommand) -> Result<(), Failure>
         FailoverCommand::Run(args) => run::run(ledger, args),
         FailoverCommand::Rehearse(args) => rehearse::rehearse(ledger, args),
         FailoverCommand::Hold(args) => hold::hold(ledger, args),
+        FailoverCommand::ResetDirectives(args) => reset_directives::reset_directives(ledger, args),
     }
 }
 

@@ -8,11 +8,11 @@ use {
         random_instance_id,
     },
     tandem_etcd::EtcdKv,
-    tandem_fence::kv::Kv,
+    tandem_fence::{client::Limits, kv::Kv},
     tandem_genesis::{GENESIS_FILE, Genesis},
     tandem_identity::read_existing_keypair,
     tandem_node::config::{Config, TowerStorage},
-    tandem_tower_storage::{FileKv, FileKvReader, Limits, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{FileKv, FileKvReader, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, Pubkey, Signer},
 };
 

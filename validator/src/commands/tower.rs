@@ -24,9 +24,10 @@ use {
     interchange::Interchange,
     std::{fs, path::Path},
     tandem_env::exit::{Failure, Status},
-    tandem_tower_storage::{Record, StoreSnapshot, StoredTower},
+    tandem_fence::tower::StoredTower,
+    tandem_tower_storage::{Record, StoreSnapshot},
     tandem_types::{Hash, Pubkey, Slot},
-    tandem_wire::tower_file::{self, SavedTowerFile},
+    tandem_wire::{tower_file, tower_file::SavedTowerFile},
 };
 
 /// Runs a subcommand of `validator vote-history`.

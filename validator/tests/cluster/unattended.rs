@@ -6,11 +6,9 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_coordination::intent::IntentRecord,
     tandem_env::exit::Failure,
-    tandem_fence::{
-        Keys,
-        records::{IntentRecord, Record},
-    },
+    tandem_fence::{Keys, records::Record},
     tandem_lab::harness::{Cluster, ClusterSpec, Signal, Slots, Stake, active, standing_by},
     tandem_types::{InstanceId, Term},
 };

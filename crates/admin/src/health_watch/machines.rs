@@ -4,7 +4,7 @@ use {
     super::machine_report::MachineReport,
     serde::Deserialize,
     std::{collections::BTreeMap, time::Duration},
-    tandem_fence::{hints::PresenceRecord, protocol::PairActivity},
+    tandem_coordination::{activity::PairActivity, hints::PresenceRecord},
     tandem_status::{
         AbsentMachine,
         health::evidence::{Candidate, Obstacle, PastTime, Standby},

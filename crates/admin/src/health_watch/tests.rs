@@ -6,11 +6,10 @@ use {
         health_watch::{HealthWatch, Observation, StoreView, VoterKeys},
     },
     serde_json::json,
+    tandem_coordination::{activity::PairActivity, hints::PresenceRecord},
     tandem_env::machine::DiskSpace,
     tandem_fence::{
-        hints::PresenceRecord,
         kv::Versioned,
-        protocol::PairActivity,
         records::{OwnerRecord, Preference},
     },
     tandem_identity::Keyring,
@@ -142,6 +141,9 @@ impl Pair {
             ended: None,
             machine: None,
             handover: None,
+            machine_name: None,
+            release_cause: None,
+            handover_cause: None,
         };
         let machines = records.filter(|record| record.at.0 + 3_000 > self.ms).collect();
         PairActivity { owner: Some(Versioned { value, mod_revision: 1 }), machines, ..PairActivity::default() }

@@ -10,15 +10,20 @@ use {
         collections::BTreeMap,
         time::{Duration, Instant},
     },
+    tandem_coordination::intent::IntentRecord,
     tandem_env::{
         exit::{Failure, Status},
         random_instance_id, wall_clock,
     },
-    tandem_fence::records::{IntentRecord, Preference},
-    tandem_tower_storage::{
-        ClaimError, ClaimRequest, RecordError, SystemRetryClock, Tower, TowerSigner, TowerVoteDecision, TowerVoteKind,
-        VoteStore, VoteStoreConfig,
+    tandem_fence::{
+        error::RecordError,
+        records::Preference,
+        tower::{
+            TowerSigner,
+            decision::{Tower, TowerVoteDecision, TowerVoteKind},
+        },
     },
+    tandem_tower_storage::{ClaimError, ClaimRequest, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, Keypair, Pubkey, Signature, Signer, Slot, Term},
     tandem_wire::tower_file::SavedTower,
 };
@@ -103,6 +108,7 @@ fn claim(store: &mut VoteStore, host: &str, clock: &mut PhaseTimings) -> Result<
         ClaimError::Refused(_)
         | ClaimError::TowerMissing { .. }
         | ClaimError::Sealed
+        | ClaimError::DirectivesUnreadable { .. }
         | ClaimError::Quarantined { .. } => Failure::caused(Status::Failed, &error),
     })
 }

@@ -4,11 +4,13 @@ use {
     super::terms::SlotCounts,
     serde::{Deserialize, Serialize},
     std::{collections::BTreeMap, iter},
-    tandem_fence::{
+    tandem_coordination::{
+        activity::PairActivity,
+        audit_log::LogRecord,
+        directives::Directives,
         hints::{HoldRecord, NoteRecord, PresenceRecord},
-        protocol::PairActivity,
-        records::{LogRecord, OwnerRecord},
     },
+    tandem_fence::records::OwnerRecord,
     tandem_role::machine::{Plan, Recovery},
     tandem_status::problem::Problem,
     tandem_tower_storage::StoreSnapshot,
@@ -30,6 +32,12 @@ pub struct StoreReport {
     pub heartbeat_tip: Option<Slot>,
     pub held: bool,
     pub hold: Option<HoldRecord>,
+    /// The operator's directives, or `None` if they cannot be read or an older version reports.
+    #[serde(default)]
+    pub directives: Option<Directives>,
+    /// The reason why the directives cannot be read, with the cure.
+    #[serde(default)]
+    pub directives_error: Option<String>,
     /// The status of each failover machine that has reported to etcd in the last few seconds.
     pub machines: Vec<PresenceRecord>,
     /// The machine that has asked to take over the identity from its current owner, if any.
@@ -48,7 +56,7 @@ impl StoreReport {
         let owner = snapshot.owner.as_ref();
         let current = |term| owner.is_some_and(|owner| owner.term == term && !owner.released);
         let beat = pulse.beat.as_ref().filter(|beat| current(beat.value.term));
-        let hold = pulse.hold.as_ref().map(|hold| hold.value.clone());
+        let hold = pulse.directives.as_ref().ok().and_then(|directives| directives.hold.clone());
         Self {
             store,
             store_id: format!("{:016x}", snapshot.store_id),
@@ -61,6 +69,8 @@ impl StoreReport {
             heartbeat_tip: beat.map(|beat| beat.value.tip),
             held: hold.as_ref().is_some_and(|hold| hold.holds(now)),
             hold,
+            directives: pulse.directives.clone().ok(),
+            directives_error: pulse.directives.clone().err(),
             machines: pulse.machines.clone(),
             intent_to: snapshot
                 .intent
@@ -353,46 +363,4 @@ fn last_vote() -> impl Iterator<Item = String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn judged(store: Option<Slot>, known: Recovery) -> RecoverReport {
-        RecoverReport { store_last_vote: store, ..RecoverReport::default() }.with(&known).advise()
-    }
-
-    #[test]
-    fn a_store_is_older_than_what_is_known_or_it_is_not() {
-        let chain =
-            Recovery { chain: Some(50), gossip: Some(52), tip: 60, safe_from: Some(116), ..Recovery::default() };
-        assert_eq!(judged(Some(52), chain.clone()).quarantined, None);
-        let older = judged(Some(51), chain.clone());
-        assert!(older.quarantined.is_some_and(|reason| reason.contains("up to slot 51, but slot 52")));
-        let advice = older.advice.join("\n");
-        assert!(advice.contains("56 slots to go") && advice.contains("recover --accept-slot 116"), "{advice}");
-        assert_eq!(judged(None, chain.clone()).quarantined, None, "an identity that is new to this store");
-        let doubted = Recovery { quarantine: Some("another id".into()), ..chain.clone() };
-        assert_eq!(
-            judged(Some(52), doubted).quarantined.as_deref(),
-            Some("another id"),
-            "what the node has seen counts"
-        );
-        let taken_over = Recovery { quarantine: Some("restored".into()), voted_since: Some(52), ..chain.clone() };
-        let advice = judged(Some(52), taken_over).advice.join("\n");
-        assert!(
-            advice.contains("the votes of an active owner stay") && !advice.contains("let no machine vote"),
-            "{advice}"
-        );
-        let blind = Recovery { unrecorded: Some("the cluster waits"), ..Recovery::default() };
-        let blind = judged(None, blind);
-        assert_eq!((blind.quarantined, blind.unrecorded.as_deref()), (None, Some("the cluster waits")));
-        assert!(blind.advice.join("\n").contains("recover --last-vote"));
-        let known = Recovery { unrecorded: Some("the cluster waits"), ..Recovery::default() };
-        assert_eq!(judged(Some(9), known).unrecorded, None, "the store has its record");
-        let weighty = Recovery { quarantine: Some("restored".into()), is_indispensable: true, ..chain.clone() };
-        let advice = judged(Some(52), weighty).advice.join("\n");
-        assert!(advice.contains("--last-vote") && !advice.contains("--accept-slot"), "{advice}");
-        assert!(advice.contains("--hard-fork"), "{advice}");
-        let lost = Recovery { seen_in_store: Some(52), ..chain };
-        assert!(judged(None, lost).quarantined.is_some(), "it had a tower before");
-    }
-}
+mod tests;

@@ -22,6 +22,8 @@ pub enum FailoverCommand {
     History(HistoryArgs),
     /// Show how to resume voting after the vote store was lost or rolled back
     Recover(RecoverArgs),
+    /// Rebuild the stored directives (silence, exit, hold and seal) if they cannot be read
+    ResetDirectives(ResetDirectivesArgs),
 }
 
 /// Names the vote store to read when no validator is running.
@@ -138,6 +140,23 @@ pub struct HoldArgs {
     /// Reason to record in `failover history`
     #[arg(long, value_name = "TEXT", default_value = "by hand")]
     pub reason: String,
+
+    #[command(flatten)]
+    pub target: FailoverTarget,
+
+    #[command(flatten)]
+    pub format: OutputFormat,
+}
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "No machine claims the identity while the directives cannot be read. They are rebuilt from the \
+                  store's other records, and `failover history` records that. Readable directives are never changed."
+)]
+pub struct ResetDirectivesArgs {
+    /// Also replace directives that a newer version has written
+    #[arg(long)]
+    pub force: bool,
 
     #[command(flatten)]
     pub target: FailoverTarget,

@@ -5,11 +5,13 @@ use {
     super::{RoleCounter, RoleDriver, RoleIo},
     crate::{background_request::BackgroundRequest, inputs::FailoverInput},
     std::{fmt::Display, time::Duration},
-    tandem_env::exit::Failure,
-    tandem_fence::{
-        hints::{HoldRecord, PresenceRecord, ReleaseCause, SharedHealth},
-        protocol::PairActivity,
+    tandem_coordination::{
+        activity::PairActivity,
+        hints::{HoldRecord, PresenceRecord, SharedHealth},
+        legacy,
     },
+    tandem_env::exit::Failure,
+    tandem_fence::records::ReleaseCause,
     tandem_role::{
         auto::{AutoConfig, HEARTBEAT_EVERY, Monitor, Observation, StoreLatency},
         event::{Candidate, Event, OwnerHeartbeat, RoleState},
@@ -102,7 +104,7 @@ impl AutoFailover {
 
     /// Tells automatic failover that this node gave up the identity on purpose, unless `reason` names a failure.
     pub(super) fn note_release(&mut self, reason: &str) {
-        if ReleaseCause::parse(reason) != ReleaseCause::Failure {
+        if legacy::parse_label(reason).0 != ReleaseCause::Failure {
             self.notify_monitor(Monitor::note_handback);
         }
     }
@@ -116,7 +118,10 @@ impl AutoFailover {
 
     fn note_pulse(&mut self, asked: MonoTime, pulse: &PairActivity) {
         if asked >= self.hold_at {
-            (self.hold, self.hold_at) = (pulse.hold.as_ref().map(|hold| hold.value.clone()), asked);
+            (self.hold, self.hold_at) = (
+                pulse.directives.clone().map_or_else(|_| Some(HoldRecord::unreadable()), |directives| directives.hold),
+                asked,
+            );
         }
         let host = self.setup.as_ref().map(|setup| &setup.host);
         let others = pulse.machines.iter().filter(|machine| Some(&machine.host) != host);

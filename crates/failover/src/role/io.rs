@@ -4,12 +4,12 @@ use {
     super::AutoSetup,
     crate::{background_request::BackgroundRequest, inputs::StoreCommand, voter::VoterInput},
     tandem_env::exit::Failure,
+    tandem_fence::tower::{StoredTower, decision::Tower},
     tandem_identity::Permit,
     tandem_role::{
         ExitStatus,
         event::{Candidate, HandoverReport, RequestId, RoleRefusal, Transition},
     },
-    tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::AdoptedTower,
 };

@@ -3,12 +3,10 @@
 use {
     super::{OpenedStore, StoreResult, StoreWorker},
     crate::inputs::{RecoveryOverride, RecoveryRefusal, Reply, StoreCommand},
+    tandem_coordination::{facts::StoreFacts, hints::NoteRecord, intent::IntentRecord, legacy},
     tandem_env::exit::{Failure, Status},
-    tandem_fence::{
-        hints::{NoteRecord, ReleaseCause},
-        records::IntentRecord,
-    },
-    tandem_role::event::{Event as RoleEvent, RefusalKind, StoreCall, StoreFacts},
+    tandem_fence::records::ReleaseCause,
+    tandem_role::event::{Event as RoleEvent, RefusalKind, StoreCall},
     tandem_tower_storage::{Claim, ClaimError, ClaimRequest, StoreError, StoreSnapshot},
     tandem_types::{Pubkey, Slot},
 };
@@ -103,7 +101,8 @@ impl StoreWorker {
         if let Some(files) = self.files.as_mut().filter(|_| store.term().is_some()) {
             files.stopped_voting(store);
         }
-        store.explain(reason);
+        let (cause, reason) = legacy::parse_label(&reason);
+        store.explain(cause, reason);
         match store.release((self.setup.wall_clock)()) {
             Ok(()) | Err(StoreError::NotOwner | StoreError::Fenced { .. }) => Ok(()),
             Err(error) => Err(error),
@@ -121,9 +120,12 @@ impl StoreWorker {
             Err(ClaimError::Refused(snapshot)) => RoleEvent::ClaimRefused(self.facts(&snapshot)),
             Err(error @ ClaimError::Unresolved { .. }) => RoleEvent::ClaimUnresolved { reason: error.to_string() },
             Err(error @ ClaimError::Quarantined { .. }) => RoleEvent::StoreQuarantined { reason: error.to_string() },
-            Err(error @ (ClaimError::Unavailable { .. } | ClaimError::TowerMissing { .. } | ClaimError::Sealed)) => {
-                RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() }
-            }
+            Err(
+                error @ (ClaimError::Unavailable { .. }
+                | ClaimError::TowerMissing { .. }
+                | ClaimError::Sealed
+                | ClaimError::DirectivesUnreadable { .. }),
+            ) => RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() },
         })
     }
 
@@ -136,7 +138,7 @@ impl StoreWorker {
                 StoreResult::Claimed(Claim { tower, window, votes, ..claim })
             }
             Err(reason) => {
-                if let Err(error) = self.release(ReleaseCause::Failure.label(&reason)) {
+                if let Err(error) = self.release(legacy::label(ReleaseCause::Failure, &reason)) {
                     tracing::warn!("releasing a claim that cannot be used: {error}");
                 }
                 StoreResult::Event(RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason })

@@ -3,8 +3,8 @@
 use {
     crate::inputs::Reply,
     std::path::PathBuf,
+    tandem_coordination::facts::FileFacts,
     tandem_env::exit::Failure,
-    tandem_role::event::FileFacts,
     tandem_tower_storage::{Comparison, StoreSnapshot, VoteStore},
     tandem_types::{Pubkey, Slot, Term},
 };

@@ -2,7 +2,7 @@
 
 use {
     std::collections::{BTreeMap, BTreeSet},
-    tandem_tower_storage::LeaderSlotClaim,
+    tandem_fence::proofs::LeaderSlotClaim,
     tandem_types::Slot,
 };
 

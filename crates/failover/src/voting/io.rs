@@ -4,9 +4,10 @@ use {
     crate::{store_worker::StoreRequest, voter::VoterInput},
     std::time::Duration,
     tandem_env::exit::Failure,
+    tandem_fence::{error::RecordError, proofs::LeaderSlotClaim},
     tandem_identity::{SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Claim, LeaderSlotClaim, RecordError},
+    tandem_tower_storage::Claim,
     tandem_types::{MonoTime, Pubkey, Slot},
 };
 

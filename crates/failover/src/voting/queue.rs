@@ -8,7 +8,7 @@ use {
         store_worker::Task,
     },
     std::collections::VecDeque,
-    tandem_tower_storage::BATCH_DECISIONS_MAX,
+    tandem_fence::owned_term::votes::BATCH_DECISIONS_MAX,
     tandem_types::{MonoTime, Slot},
     tandem_vote::Decision,
 };

@@ -4,9 +4,12 @@ use {
     super::{MissedVote, VoteTiming, VotingDriver, VotingIo, queue::QueuedVotes},
     crate::voter::{VoteRequestId, VoterInput},
     tandem_env::exit::Failure,
+    tandem_fence::{
+        error::RecordError,
+        proofs::{RecordedTowerVote, RecordedVotes},
+    },
     tandem_identity::{HashedVotes, SigningResult},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{RecordError, RecordedTowerVote, RecordedVotes},
     tandem_types::{MonoTime, Slot},
 };
 

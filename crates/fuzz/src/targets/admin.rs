@@ -79,6 +79,7 @@ fn seeds() -> Vec<Vec<u8>> {
         ("removeAllAuthorizedVoters", json!([])),
         ("setIdentityFromBytes", json!([key, true])),
         ("setBlockEngineConfig", json!(["https://engine.example", false])),
+        ("tandemFailoverResetDirectives", json!([true])),
         ("tandemFailoverHold", json!([true, "upgrade", 1_000])),
         ("tandemFailoverPlan", json!([pubkey(2).to_string()])),
         ("tandemFailoverAcceptSlot", json!([7])),

@@ -8,10 +8,15 @@ use {
     serde_json::json,
     sha2::{Digest, Sha256},
     std::{fmt::Debug, fs, time::Duration},
-    tandem_fence::{
+    tandem_coordination::{
+        audit_log::LogRecord,
+        directives::DirectivesRecord,
         hints::{FilesRecord, HeartbeatRecord, HoldRecord, NoteRecord, PresenceRecord},
+        intent::IntentRecord,
+    },
+    tandem_fence::{
         kv::{Kv, Op, Txn},
-        records::{AccountRecord, IntentRecord, LogRecord, OwnerRecord, Record, WindowRecord},
+        records::{AccountRecord, OwnerRecord, Record, WindowRecord},
         votes::{HistoryHead, WindowVotes},
     },
     tandem_tower_storage::{FileKv, FileKvReader},
@@ -32,6 +37,7 @@ fn check(input: &[u8]) -> bool {
         | check_record::<WindowVotes>(input)
         | check_record::<HeartbeatRecord>(input)
         | check_record::<HoldRecord>(input)
+        | check_record::<DirectivesRecord>(input)
         | check_record::<NoteRecord>(input)
         | check_record::<PresenceRecord>(input)
         | check_record::<FilesRecord>(input)
@@ -66,6 +72,8 @@ fn seeds() -> Vec<Vec<u8>> {
         json!({"8": [format!("notarize {block}"), "finalize"], "9": ["skip", format!("notarize-fallback {block}")]}),
         json!({"term": 3, "beat": 70, "tip": 9, "may_vote": true, "at": 1}),
         json!({"on": true, "by": "a", "reason": "upgrade", "at": 1, "until": 2, "count": 1}),
+        json!({"shape": 1, "nonce": 5, "term": 3, "silence": {"by": "a", "at": 1, "id": 6}, "exit": null,
+            "hold": {"on": true, "by": "a", "reason": "upgrade", "at": 1}, "is_sealed": false}),
         json!({"at": 1, "by": "a", "what": "hold"}),
         json!({"host": "a", "version": "1", "role": "ACTIVE", "identity": key, "tip": 9, "caught_up": true, "at": 1}),
         json!({"host": "a", "address": "127.0.0.1:8010", "genesis_hash": key, "at": 1}),

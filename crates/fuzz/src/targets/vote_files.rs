@@ -6,7 +6,7 @@ use {
         fixtures::{KEYPAIR, repository_file, round_trip, sign},
     },
     tandem_bls::VoteHistory,
-    tandem_tower_storage::StoredTower,
+    tandem_fence::tower::StoredTower,
     tandem_types::Signer,
     tandem_wire::tower_file::SavedTowerFile,
 };

@@ -19,10 +19,10 @@ use {
     hyper_util::rt::{TokioIo, TokioTimer},
     std::{cmp::Reverse, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration},
     tandem_bootstrap::Server,
+    tandem_coordination::hints::FilesRecord,
     tandem_env::{exit::Failure, wall_clock},
     tandem_etcd::{EtcdKv, PairTls},
     tandem_fence::{
-        hints::FilesRecord,
         keys::files,
         kv::{Kv, KvError, Op, Txn},
         records::Record,

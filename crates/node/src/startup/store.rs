@@ -23,10 +23,11 @@ use {
     tandem_failover::{OpenStore, check_store_at_start},
     tandem_fence::{
         Keys,
+        client::Limits,
         kv::{Kv, Op, Txn},
     },
     tandem_role::OnLoss,
-    tandem_tower_storage::{ChainFork, FileKv, LastRun, Limits, SystemRetryClock, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{ChainFork, FileKv, LastRun, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Pubkey},
 };
 

@@ -25,9 +25,12 @@ use {
         random_instance_id, wall_clock,
     },
     tandem_etcd::EtcdKv,
-    tandem_fence::kv::{KeyValue, Kv, Op, Txn},
+    tandem_fence::{
+        client::Limits,
+        kv::{KeyValue, Kv, Op, Txn},
+    },
     tandem_status::NodeStatus,
-    tandem_tower_storage::{Limits, SystemRetryClock, VoteStore, VoteStoreConfig, copy_for_rescue},
+    tandem_tower_storage::{SystemRetryClock, VoteStore, VoteStoreConfig, copy_for_rescue},
     tandem_types::{Hash, Pubkey, Slot},
 };
 

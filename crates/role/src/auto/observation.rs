@@ -2,7 +2,7 @@
 
 use {
     std::time::Duration,
-    tandem_fence::{hints::ReleaseCause, kv::Revision},
+    tandem_fence::{kv::Revision, records::ReleaseCause},
     tandem_types::Term,
 };
 

@@ -4,11 +4,8 @@ use {
     super::*,
     crate::{event::LeaderSchedule, vote_log::BlockSample},
     std::ops::Range,
-    tandem_fence::{
-        hints::{LEADER_SLOTS_LOST, PresenceRecord},
-        kv::Versioned,
-        records::Record,
-    },
+    tandem_coordination::hints::{LEADER_SLOTS_LOST, PresenceRecord},
+    tandem_fence::{kv::Versioned, records::Record},
 };
 
 const SLOT_MS: u64 = 200;

@@ -4,9 +4,10 @@ use {
     super::{Machine, State, step_down::Loss, twin},
     crate::{
         ExitStatus,
-        event::{Effect, RefusalKind, RequestId, RoleState, StoreFacts},
+        event::{Effect, RefusalKind, RequestId, RoleState},
     },
-    tandem_fence::{hints::ReleaseCause, protocol::describe_owner, records::OwnerRecord},
+    tandem_coordination::facts::StoreFacts,
+    tandem_fence::records::{OwnerRecord, ReleaseCause, describe_owner},
     tandem_types::{MonoTime, Pubkey, Slot, Term},
 };
 

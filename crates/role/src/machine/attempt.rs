@@ -7,13 +7,17 @@ use {
         ExitStatus,
         auto::{HEARTBEAT_EVERY, Observation},
         config::ConfiguredRole,
-        event::{Effect, NodeIdentity, ReadId, RefusalKind, RequestId, SetIdentity, StoreCall, StoreFacts},
+        event::{Effect, NodeIdentity, ReadId, RefusalKind, RequestId, SetIdentity, StoreCall},
         policy::{Decision, Reason},
+    },
+    tandem_coordination::{
+        directives::{Authority, ClaimOptions},
+        facts::StoreFacts,
+        legacy,
     },
     tandem_fence::{
         kv::Revision,
-        protocol::{ClaimOptions, describe_owner},
-        records::OwnerRecord,
+        records::{OwnerRecord, describe_owner},
     },
     tandem_types::{MonoTime, Pubkey, Slot, Term},
 };
@@ -277,13 +281,20 @@ impl Machine {
         let known_vote = self.newest_known_vote();
         let State::Attempt(attempt) = &mut self.state else { return };
         (attempt.known_vote, attempt.step) = (known_vote, Step::Claiming);
-        let handover = attempt.is_handover.then(|| attempt.reason().to_owned());
+        let handover =
+            attempt.is_handover.then(|| (legacy::request_cause(attempt.reason()), attempt.reason().to_owned()));
         self.out.push(Effect::Claim {
             owner_revision: facts.owner_revision,
             term_seen: facts.owner.as_ref().map_or(Term(0), |owner| owner.term),
             previous_host: facts.owner.as_ref().map(|owner| owner.host.clone()),
             reason: attempt.reason().into(),
-            options: ClaimOptions { machine: self.machine_id.clone(), handover, last_heartbeat },
+            options: ClaimOptions {
+                machine: self.machine_id.clone(),
+                handover,
+                last_heartbeat,
+                authority: Authority::Operator,
+                ..ClaimOptions::default()
+            },
         });
     }
 

@@ -9,7 +9,8 @@ use {
         policy::{self, Decision, Interruption, Owner, Reason, Situation},
     },
     std::time::Duration,
-    tandem_fence::{hints::ReleaseCause, records::OwnerRecord},
+    tandem_coordination::legacy,
+    tandem_fence::records::{OwnerRecord, ReleaseCause},
     tandem_types::MonoTime,
 };
 
@@ -27,7 +28,7 @@ impl Machine {
     /// Returns what the policy wants for this owner record. Evidence about the owner of another term is left out.
     pub fn decide(&self, now: MonoTime, record: Option<&OwnerRecord>, observed: Option<Observation>) -> Decision {
         let observed = observed.filter(|seen| record.is_some_and(|record| record.term == seen.term));
-        let stored = record.and_then(OwnerRecord::release_cause);
+        let stored = record.and_then(legacy::release_cause);
         policy::decide(&Situation {
             config: &self.config,
             owner: record.map_or(Owner::Nobody, |record| self.identify(now, record)),

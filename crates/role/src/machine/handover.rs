@@ -12,14 +12,14 @@ use {
     },
     crate::{
         ExitStatus,
-        event::{Effect, NodeIdentity, RefusalKind, RoleState, StoreFacts},
+        event::{Effect, NodeIdentity, RefusalKind, RoleState},
         policy::{Decision, Reason},
     },
     std::time::Duration,
+    tandem_coordination::{facts::StoreFacts, intent::IntentRecord},
     tandem_fence::{
-        hints::ReleaseCause,
         kv::Revision,
-        records::{IntentRecord, OwnerRecord},
+        records::{OwnerRecord, ReleaseCause},
     },
     tandem_types::{MonoTime, Slot, Term},
 };

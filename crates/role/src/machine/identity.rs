@@ -11,7 +11,7 @@ use {
         config::ConfiguredRole,
         event::{Effect, Event, ReadId, RefusalKind},
     },
-    tandem_fence::hints::ReleaseCause,
+    tandem_fence::records::ReleaseCause,
     tandem_types::Pubkey,
 };
 

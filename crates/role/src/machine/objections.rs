@@ -2,8 +2,9 @@
 
 use {
     super::{Machine, State},
-    crate::event::{Candidate, FileFacts, RefusalKind, StoreFacts},
+    crate::event::{Candidate, RefusalKind},
     std::fmt,
+    tandem_coordination::facts::{FileFacts, SEALED, StoreFacts},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -210,10 +211,6 @@ impl Machine {
         self.chain.own_block > self.watermark
     }
 }
-
-/// Says why nothing may be claimed in a sealed store.
-pub const SEALED: &str = "the vote store is sealed, because the identity has moved to another validator; when that one \
-    has stopped voting, `validator vote-history unseal` lifts the seal";
 
 pub(super) const RECOVER: &str =
     "no vote is signed with this store; `failover recover` shows the slot from which voting is safe again";

@@ -5,8 +5,9 @@ use {
         Machine, State,
         objections::{Objection, RECOVER},
     },
-    crate::event::{Candidate, RefusalKind, StoreFacts},
+    crate::event::{Candidate, RefusalKind},
     std::time::Duration,
+    tandem_coordination::facts::StoreFacts,
     tandem_types::{Pubkey, Slot},
 };
 

@@ -3,7 +3,7 @@
 use {
     super::{Machine, State, attempt::Trigger, step_down::End},
     crate::event::{Effect, HandoverReport, NodeIdentity, RefusalKind, RequestId, RoleRefusal, RoleState, SetIdentity},
-    tandem_fence::hints::ReleaseCause,
+    tandem_fence::records::ReleaseCause,
     tandem_types::{Pubkey, Slot, Term},
 };
 

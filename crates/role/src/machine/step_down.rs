@@ -9,7 +9,8 @@ use {
         policy::{Interruption, resume_delay},
     },
     std::time::Duration,
-    tandem_fence::hints::ReleaseCause,
+    tandem_coordination::legacy,
+    tandem_fence::records::ReleaseCause,
     tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
 
@@ -217,7 +218,7 @@ impl Machine {
         let State::StepDown(down) = &mut self.state else { return };
         down.deadline = None;
         self.out.push(Effect::Lock);
-        self.out.push(Effect::Release { term: down.term, reason: down.cause.label(&down.reason) });
+        self.out.push(Effect::Release { term: down.term, reason: legacy::label(down.cause, &down.reason) });
     }
 
     pub(super) fn released(&mut self) {

@@ -8,8 +8,9 @@ use {
         step_down::{End, StepDown},
         twin::ForeignVote,
     },
-    crate::event::{ClaimFacts, Effect, HandoverReport, NodeIdentity, RefusalKind, RequestId, RoleState, TowerSource},
-    tandem_fence::hints::ReleaseCause,
+    crate::event::{Effect, HandoverReport, NodeIdentity, RefusalKind, RequestId, RoleState, TowerSource},
+    tandem_coordination::{facts::ClaimFacts, legacy},
+    tandem_fence::records::ReleaseCause,
     tandem_types::{MonoTime, Pubkey, Slot, Term},
 };
 
@@ -83,7 +84,7 @@ impl Machine {
         let attempt = match &self.state {
             State::Attempt(attempt) if attempt.is_claiming() => attempt,
             State::Standby | State::Attempt(_) => {
-                let reason = ReleaseCause::Failure.label("the claim came too late to be used");
+                let reason = legacy::label(ReleaseCause::Failure, "the claim came too late to be used");
                 return self.out.push(Effect::Release { term: claim.term, reason });
             }
             _ => return,

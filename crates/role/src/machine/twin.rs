@@ -13,9 +13,10 @@ use {
     crate::{
         ExitStatus,
         config::ConfiguredRole,
-        event::{Effect, RefusalKind, StoreFacts},
+        event::{Effect, RefusalKind},
     },
     std::time::Duration,
+    tandem_coordination::facts::StoreFacts,
     tandem_types::Slot,
 };
 

@@ -12,8 +12,8 @@ use {
         world::World,
     },
     tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
-    tandem_fence::memory::MemoryKv as Store,
     tandem_role::machine::Recovery,
+    tandem_tower_storage::MemoryKv as Store,
 };
 
 impl World {

@@ -13,11 +13,11 @@ use {
     tandem_fence::{
         keys::Keys,
         kv::{KeyValue, Revision},
-        memory::MemoryKv,
         records::Record as _,
         votes::{HistoryHead, WindowVotes, window_of},
     },
     tandem_identity::SignedVotes,
+    tandem_tower_storage::MemoryKv,
     tandem_types::{InstanceId, Slot, Term},
 };
 

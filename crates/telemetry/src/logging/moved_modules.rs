@@ -35,6 +35,7 @@ pub(super) const MOVED_MODULES: &[(&str, &str)] = &[
     ("tandem_failover::leader_authority", "tandem_failover::rights"),
     ("tandem_failover::voting", "tandem_failover::promise"),
     ("tandem_failover::voting::votes", "tandem_failover::promise::votes"),
+    ("tandem_fence::client", "tandem_tower_storage::store::retry"),
     ("tandem_ledger::blockstore", "tandem_ledger::ledger"),
     ("tandem_ledger::cleanup", "tandem_ledger::limit"),
     ("tandem_node::leader_context", "tandem_node::leading"),

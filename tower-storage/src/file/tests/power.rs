@@ -5,10 +5,8 @@
 use {
     crate::{
         file::{Disk, FileKv},
-        retry_clock::RetryClock,
-        store::{Limits, VoteStore, VoteStoreConfig},
+        store::{VoteStore, VoteStoreConfig},
         testing::{TestSigner, request, vote, vote_account},
-        tower::{StoredTower, TowerSigner},
     },
     std::{
         collections::{BTreeMap, HashSet},
@@ -17,7 +15,11 @@ use {
         sync::{Arc, Mutex, MutexGuard, PoisonError},
         time::{Duration, Instant},
     },
-    tandem_fence::records::Nonce,
+    tandem_fence::{
+        client::{Limits, RetryClock},
+        records::Nonce,
+        tower::{StoredTower, TowerSigner},
+    },
     tandem_types::{Hash, InstanceId, Slot, Term, UnixMillis},
 };
 

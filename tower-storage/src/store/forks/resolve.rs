@@ -2,7 +2,7 @@
 
 use {
     super::{ChainFork, IMPORT_HOST, User},
-    tandem_fence::{protocol::StoreView, records::ChainRecord, votes::HistoryHead},
+    tandem_fence::{records::ChainRecord, view::StoreView, votes::HistoryHead},
     tandem_types::Slot,
 };
 
@@ -34,7 +34,7 @@ impl ChainFork {
 
 /// Returns the hard forks that the vote store lists for the vote account. Older Tandem releases list only slots.
 pub(super) fn listed(view: &StoreView) -> Vec<ChainRecord> {
-    let Some(account) = view.account.as_ref().map(|account| &account.value) else { return Vec::new() };
+    let Some(account) = &view.account else { return Vec::new() };
     if !account.chains.is_empty() {
         return account.chains.clone();
     }
@@ -42,7 +42,7 @@ pub(super) fn listed(view: &StoreView) -> Vec<ChainRecord> {
         account.forks.iter().map(|fork| ChainRecord { fork: *fork, ..ChainRecord::default() }).collect();
     // An older version always imported into the last chain of the list.
     if let Some(last) = chains.last_mut() {
-        last.is_unconfirmed = view.owner.as_ref().is_some_and(|owner| owner.value.host == IMPORT_HOST);
+        last.is_unconfirmed = view.owner.as_ref().is_some_and(|owner| owner.host == IMPORT_HOST);
     }
     chains
 }

@@ -10,10 +10,11 @@ use {
             *,
         },
         testing::{FakeClock, SharedKv, TestSigner, open, vote_account},
-        tower::TowerSigner,
     },
     sha2::{Digest, Sha256},
+    std::time::Duration,
     tandem_bls::Vote::{Notarize, Skip},
+    tandem_fence::tower::TowerSigner,
 };
 
 const INSTANCE: &str = "01010101010101010101010101010101";

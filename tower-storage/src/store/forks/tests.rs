@@ -3,6 +3,7 @@
 use {
     super::stored_data_tests::stored_by_5d4af12,
     crate::{
+        error::ClaimError,
         store::{
             tests::claim,
             vote_tests::{A, decision, refused},
@@ -11,7 +12,8 @@ use {
         testing::{SharedKv, open, request},
     },
     tandem_bls::Vote::{Notarize, Skip},
-    tandem_fence::records::Record as _,
+    tandem_fence::records::{AccountRecord, Record as _},
+    tandem_types::UnixMillis,
 };
 
 pub(super) const BEFORE: ChainFork =
@@ -275,7 +277,7 @@ fn a_history_of_unknown_shred_version_binds_a_second_restart_until_it_is_assigne
 #[test]
 fn recovery_closes_slots_in_the_validators_own_chain() {
     let kv = stored_by_5d4af12();
-    let note = tandem_fence::hints::NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recovery".into() };
+    let note = tandem_coordination::hints::NoteRecord { at: UnixMillis(1), by: "test".into(), what: "recovery".into() };
     voter(&kv, 2, RESTARTED).begin_after(50, &note).unwrap();
     let closed = |chain| voter(&kv, 3, chain).read().unwrap().votes.unwrap().closed;
     assert_eq!((closed(BEFORE), closed(RESTARTED)), (19, 50));

@@ -8,10 +8,10 @@ use {
             vote_tests::{A, beginner, decision, refused},
         },
         testing::{SharedKv, open},
-        votes::VoteViolation,
     },
     proptest::prelude::*,
     tandem_bls::Vote::{Finalize, Notarize, NotarizeFallback, Skip, SkipFallback},
+    tandem_fence::history::check::VoteViolation,
     tandem_types::{BlockId, Hash},
 };
 

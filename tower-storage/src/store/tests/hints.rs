@@ -1,6 +1,6 @@
 //! Tests how the vote store keeps heartbeats, pauses of automatic failover, machine status and rehearsal data.
 
-use super::*;
+use {super::*, crate::store::hints::IdleOwner};
 
 fn beat(claim: &Claim, kv: &SharedKv, number: u64) -> Result<(), HeartbeatError> {
     let sign = HeartbeatStatus { beat: number, tip: 7, may_vote: true, finalizes: true };
@@ -66,14 +66,17 @@ fn a_hold_is_seen_by_all_and_leaves_a_note() {
     kv.plan(&[Network::Fine, Network::ReplyLost]);
     assert_eq!(open(&kv, 2).set_hold(hold(false)).unwrap().count, 2, "once, though the reply was lost");
     let pulse = alpha.pulse().unwrap();
-    assert_eq!(pulse.hold.map(|hold| (hold.value.on, hold.value.count)), Some((false, 2)));
+    assert_eq!(pulse.directives.unwrap().hold.map(|hold| (hold.on, hold.count)), Some((false, 2)));
     let notes: Vec<String> = alpha.notes().unwrap().into_iter().map(|note| note.what).collect();
     assert_eq!(notes, ["hold on: upgrade", "hold off: upgrade"]);
     let mut raw = kv.clone();
     let key = kv.memory().entries.keys().find(|key| key.ends_with("/hold")).unwrap().clone();
     let put = Op::Put { key, value: b"{".to_vec() };
     raw.txn(&Txn { compares: vec![], then: vec![put], otherwise: vec![] }, DEADLINE).unwrap();
-    assert!(alpha.pulse().unwrap().hold.unwrap().value.holds(UnixMillis(0)), "what cannot be read forbids");
+    assert!(
+        alpha.pulse().unwrap().directives.unwrap().hold.unwrap().holds(UnixMillis(0)),
+        "what cannot be read forbids"
+    );
 }
 
 #[test]
@@ -93,8 +96,8 @@ fn a_tower_that_was_dropped_stops_its_owner_and_the_next_one_finds_none() {
     let pulse = open(&kv, 2).pulse().unwrap();
     let _ = record(&mut active, 6).unwrap();
     let keys = Keys::new(&Hash::default(), &TestSigner::new().identity());
-    let stale = DropTower::new(&keys, pulse.owner.unwrap().mod_revision, pulse.tower_revision, &note);
-    assert!(!open(&kv, 2).drive(stale).unwrap_or(true));
+    let stale = IdleOwner { keys, revision: pulse.owner.unwrap().mod_revision, tower_revision: pulse.tower_revision };
+    assert_eq!(open(&kv, 2).drop_tower(&[stale], &note), Ok(false));
     assert!(record(&mut active, 7).is_ok());
 }
 

@@ -4,13 +4,20 @@ use {
     crate::{
         store::*,
         testing::{SharedKv, TestSigner, open, request, vote},
-        tower::TowerSigner,
     },
     proptest::prelude::*,
+    std::time::Duration,
     tandem_fence::{
         agave_keys::{AgaveKeys, instance_value, is_agave},
+        error::RecordError,
         kv::{Op, Txn},
+        tower::{
+            LastVote, TowerSigner,
+            check::check,
+            decision::{Tower, TowerVoteDecision},
+        },
     },
+    tandem_types::UnixMillis,
 };
 
 /// An agave node's tower store (solana-core 2.3, EtcdTowerStorage): two transactions for a load, one for each vote.
@@ -54,7 +61,7 @@ impl Agave {
     }
 
     /// Stores the tower of a new vote, and returns the vote if it may be sent.
-    fn vote(&mut self, kv: &SharedKv, gap: u64) -> Option<crate::TowerVoteDecision> {
+    fn vote(&mut self, kv: &SharedKv, gap: u64) -> Option<TowerVoteDecision> {
         if value(kv, &flat().instance).as_deref() != Some(&self.instance) {
             self.tower = None;
             return None;
@@ -77,7 +84,7 @@ fn take(store: &mut VoteStore) -> Claim {
     store.claim(request(&snapshot)).expect("claimed")
 }
 
-fn cast(store: &mut VoteStore, gap: u64) -> Result<crate::TowerVoteDecision, RecordError> {
+fn cast(store: &mut VoteStore, gap: u64) -> Result<TowerVoteDecision, RecordError> {
     let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
     let decision = vote(&tower, tower.last_slot().unwrap_or(0) + gap, 1);
     store.record(decision.clone(), &TestSigner::new()).map(|_recorded| decision)
@@ -214,7 +221,7 @@ proptest! {
         let mut nodes = [mirrored(&kv, 1), mirrored(&kv, 2)];
         let mut agaves = [Agave::started(1), Agave::started(2)];
         let mut line = Tower::default();
-        let mut sent: Option<crate::TowerVoteDecision> = None;
+        let mut sent: Option<TowerVoteDecision> = None;
         for act in acts {
             let released = match act {
                 Action::Take(who) => {
@@ -243,13 +250,13 @@ proptest! {
                 Action::AgaveVotes(who, gap) => agaves[who].vote(&kv, gap),
             };
             if let Some(decision) = released {
-                let last = sent.as_ref().map(|sent| crate::LastVote {
+                let last = sent.as_ref().map(|sent| LastVote {
                     slot: sent.slot,
                     hash: sent.hash,
                     block_id: sent.block_id,
                     timestamp: sent.timestamp,
                 });
-                prop_assert_eq!(crate::check(&line, last.as_ref(), &decision), Ok(()));
+                prop_assert_eq!(check(&line, last.as_ref(), &decision), Ok(()));
                 line = decision.tower.clone();
                 sent = Some(decision);
             }

@@ -45,7 +45,7 @@ fn breaks_within(bound: Bound, plant: PlantedBug, properties: &[&'static str]) {
 }
 
 fn budget(claims: u8, votes: u8, slots: u8, releases: u8) -> Budget {
-    Budget { identity: 0, claims, votes, slots, releases, seals: 0, claims_ahead: false, hands_over: false }
+    Budget { identity: 0, claims, votes, slots, releases, ..Budget::default() }
 }
 
 /// Returns `budget` for a modelled node that runs under the validator identity with the index `identity`.
@@ -116,6 +116,23 @@ fn nobody_claims_or_votes_after_a_seal() {
     let command = Budget { seals: 1, ..Budget::default() };
     holds(Bound { nodes: vec![budget(1, 1, 0, 1), budget(1, 1, 0, 0), command], agaves: 0, faults: 1, crashes: 0 });
     holds(Bound { nodes: vec![budget(2, 2, 0, 1), command], agaves: 0, faults: 1, crashes: 1 });
+}
+
+/// Returns a pair in which one machine is told to fall silent twice, and an operator asks the other one to vote.
+fn silenced_pair(identity: usize, faults: u8) -> Bound {
+    let asked = Budget { identity, operator_claims: 1, ..budget(1, 1, 0, 0) };
+    Bound { nodes: vec![Budget { silences: 2, ..budget(1, 0, 0, 0) }, asked], agaves: 0, faults, crashes: 0 }
+}
+
+#[test]
+fn after_a_silence_nobody_claims_or_votes_until_an_operator_asks() {
+    holds(silenced_pair(0, 1));
+    holds(silenced_pair(1, 0));
+}
+
+#[test]
+fn without_the_compare_of_the_directives_an_earlier_claim_ends_a_silence() {
+    breaks_within(silenced_pair(0, 0), PlantedBug::Ignores(&["/directives"]), &["a silence is obeyed"]);
 }
 
 #[test]

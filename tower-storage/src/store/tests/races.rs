@@ -2,12 +2,13 @@
 
 use {
     crate::{
-        decision::TowerVoteDecision,
         store::*,
         testing::{SharedKv, TestSigner, network, open, request, vote},
     },
     proptest::prelude::*,
     std::collections::BTreeSet,
+    tandem_fence::{records::WindowRecord, tower::decision::TowerVoteDecision},
+    tandem_types::UnixMillis,
 };
 
 #[derive(Clone, Debug)]

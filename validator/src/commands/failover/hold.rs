@@ -5,8 +5,8 @@ use {
     crate::args::{HoldAction, HoldArgs},
     serde_json::json,
     std::path::Path,
+    tandem_coordination::hints::HoldRecord,
     tandem_env::{exit::Failure, wall_clock},
-    tandem_fence::hints::HoldRecord,
 };
 
 /// Pauses or resumes automatic failover, or shows whether it is paused.

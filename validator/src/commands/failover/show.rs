@@ -9,6 +9,7 @@ use {
         pair::{describe_build, in_plain_words},
         store_inspector::report::{HistoryReport, RecoverReport, StoreReport},
     },
+    tandem_coordination::facts::SEALED,
     tandem_env::exit::{Failure, Status},
     tandem_role::config::CHAIN_TOWER_HOLD_SLOTS,
     tandem_status::{NodeStatus, problem::PeerProblems},
@@ -63,8 +64,10 @@ fn print_store(store: &StoreReport) {
             let until = hold.until.map_or(String::new(), |until| format!(", until {}", date(until)));
             println!("hold       ON by {} ({}){until}: no standby promotes itself", hold.by, hold.reason);
         }
+        None if store.directives_error.is_some() => println!("hold       unknown"),
         Some(_) | None => println!("hold       off"),
     }
+    print_directives(store);
     for machine in &store.machines {
         let tip = if machine.caught_up { "caught up" } else { "not caught up" };
         let build = describe_build(Some(&machine.version), machine.commit.as_deref());
@@ -82,6 +85,22 @@ fn print_store(store: &StoreReport) {
 
 fn problem_label(prevents_duty: bool) -> &'static str {
     if prevents_duty { "UNFIT" } else { "warning" }
+}
+
+fn print_directives(store: &StoreReport) {
+    if let Some(error) = &store.directives_error {
+        println!("directives {error}");
+    }
+    let Some(directives) = &store.directives else { return };
+    if let Some(silence) = &directives.silence {
+        println!("silence    ordered on {}: no machine votes until an operator asks for it", silence.by);
+    }
+    if let Some(exit) = &directives.exit {
+        println!("exit       an operator has stopped the validator on {}", exit.by);
+    }
+    if directives.is_sealed {
+        println!("seal       {}", SEALED);
+    }
 }
 
 fn print_node(node: &NodeStatus) {

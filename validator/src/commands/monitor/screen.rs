@@ -14,8 +14,8 @@ use {
         time::{Duration, Instant},
     },
     tandem_admin::{client::AdminClient, pair::PairReport, store_inspector::report::PlanReport},
+    tandem_coordination::hints::HoldRecord,
     tandem_env::exit::Failure,
-    tandem_fence::hints::HoldRecord,
     tandem_status::{
         check::Level,
         health::{Headline, Health},

@@ -5,7 +5,7 @@ use {
     serde_json::{Value, json},
     std::path::Path,
     tandem_admin::client::AdminClient,
-    tandem_fence::hints::{FilesRecord, PresenceRecord},
+    tandem_coordination::hints::{FilesRecord, PresenceRecord},
 };
 
 /// Compares this machine's addresses with those of `other`. `here` is this machine's name in the vote store.

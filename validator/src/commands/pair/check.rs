@@ -17,8 +17,8 @@ use {
         pair::describe_build,
         store_inspector::report::{PlanReport, StoreReport},
     },
+    tandem_coordination::hints::PresenceRecord,
     tandem_env::{exit::Failure, wall_clock},
-    tandem_fence::hints::PresenceRecord,
     tandem_status::{NodeStatus, problem::PeerProblems},
 };
 

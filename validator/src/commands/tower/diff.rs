@@ -6,7 +6,8 @@ use {
     serde_json::json,
     std::path::Path,
     tandem_env::exit::Failure,
-    tandem_tower_storage::{StoredTower, TowerRelation, relation},
+    tandem_fence::tower::StoredTower,
+    tandem_tower_storage::{TowerRelation, relation},
     tandem_types::{Pubkey, Slot},
 };
 

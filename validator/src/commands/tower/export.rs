@@ -151,6 +151,8 @@ mod tests {
             store_id: 1,
             accepted: false,
             is_sealed: false,
+            directives: Ok(Default::default()),
+            directives_revision: 0,
         };
         assert!(signed_by(&snapshot(None), own).is_ok() && signed_by(&snapshot(Some(own)), own).is_ok());
         let failure = signed_by(&snapshot(Some(other)), own).expect_err("it is the other's");

@@ -13,11 +13,11 @@ use {
         exit::{Failure, Status},
         wall_clock,
     },
+    tandem_fence::{error::RecordError, tower::StoredTower},
     tandem_genesis::Genesis,
     tandem_status::ImportReport,
     tandem_tower_storage::{
-        Claim, ClaimError, ClaimRequest, IMPORT_HOST, Record, RecordError, StoreSnapshot, StoredTower, TowerRelation,
-        VoteStore, relation,
+        Claim, ClaimError, ClaimRequest, IMPORT_HOST, Record, StoreSnapshot, TowerRelation, VoteStore, relation,
     },
     tandem_types::{Slot, Term},
 };
@@ -188,7 +188,7 @@ const WATERMARK_AHEAD_MAX: u64 = 9_000;
 
 pub(super) fn claim_failure(error: ClaimError) -> Failure {
     let status = match &error {
-        ClaimError::Sealed => return Failure::refused(error),
+        ClaimError::Sealed | ClaimError::DirectivesUnreadable { .. } => return Failure::refused(error),
         ClaimError::Refused(_) => Status::Fenced,
         ClaimError::Unavailable { .. } | ClaimError::Unresolved { .. } => Status::StoreLost,
         ClaimError::TowerMissing { .. } => Status::TowerMissing,

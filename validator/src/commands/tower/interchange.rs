@@ -5,7 +5,7 @@ use {
     super::FileTower,
     base64::{Engine, prelude::BASE64_STANDARD},
     serde::{Deserialize, Serialize},
-    tandem_tower_storage::StoredTower,
+    tandem_fence::tower::StoredTower,
     tandem_types::{Hash, Pubkey, Slot},
 };
 

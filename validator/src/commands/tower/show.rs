@@ -9,7 +9,8 @@ use {
     serde_json::{Value, json},
     std::path::Path,
     tandem_env::{exit::Failure, wall_clock},
-    tandem_tower_storage::{StoreSnapshot, StoredChain, StoredTower, chain_flags},
+    tandem_fence::tower::StoredTower,
+    tandem_tower_storage::{StoreSnapshot, StoredChain, chain_flags},
     tandem_types::Slot,
 };
 

@@ -14,10 +14,8 @@ use {
         sync::{Arc, Mutex, MutexGuard, PoisonError},
         time::Duration,
     },
-    tandem_fence::{
-        kv::{Compare, KeyValue, Op, Revision, Txn, TxnReply},
-        memory::MemoryKv,
-    },
+    tandem_fence::kv::{Compare, KeyValue, Op, Revision, Txn, TxnReply},
+    tandem_tower_storage::MemoryKv,
     tokio::{sync::oneshot, time},
     tonic::{Request, Response, Status, codegen::BoxStream},
 };

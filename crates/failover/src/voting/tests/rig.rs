@@ -11,18 +11,19 @@ use {
         time::Duration,
     },
     tandem_bls::Vote,
+    tandem_coordination::{directives::ClaimOptions, legacy},
     tandem_env::exit::Failure,
     tandem_fence::{
+        client::Limits,
+        error::RecordError,
+        history::ProposedVote,
         kv::{Kv, KvError, Revision, Txn, TxnReply},
-        memory::MemoryKv,
+        proofs::LeaderSlotClaim,
         records::Preference,
     },
     tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::{Event as RoleEvent, ReadId},
-    tandem_tower_storage::{
-        Claim, LastSeen, LeaderSlotClaim, Limits, ProposedVote, RecordError, SystemRetryClock, VoteStore,
-        VoteStoreConfig,
-    },
+    tandem_tower_storage::{Claim, LastSeen, MemoryKv, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
 };
 
@@ -112,7 +113,10 @@ impl Rig {
         let (owner_revision, term_seen) = rig.driver.io.owner_seen;
         let (previous_host, reason, term) = (None, String::new(), term_seen.next());
         rig.notify_monitor(VotingInput::Store(StoreCommand::Claim {
-            options: tandem_fence::protocol::ClaimOptions { handover, ..Default::default() },
+            options: ClaimOptions {
+                handover: handover.map(|why| (legacy::request_cause(&why), why)),
+                ..Default::default()
+            },
             owner_revision,
             term_seen,
             previous_host,

@@ -26,6 +26,7 @@ use {
         AutoSetup, BackgroundRequest, RoleCounter, RoleIo, VoterInput,
         inputs::{StoreCommand, VotingInput},
     },
+    tandem_fence::tower::{StoredTower, decision::Tower},
     tandem_identity::{Keyring, Permit},
     tandem_net::TpuIdentity,
     tandem_role::{
@@ -34,7 +35,6 @@ use {
     },
     tandem_status::{HandoverReport, StepDownReport},
     tandem_telemetry::Counter,
-    tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::AdoptedTower,
     tandem_wire::contact_info::SocketTag,

@@ -4,7 +4,7 @@ use {
     solana_account::ReadableAccount,
     std::collections::VecDeque,
     tandem_bank::Bank,
-    tandem_tower_storage::{StoredTower, Tower},
+    tandem_fence::tower::{StoredTower, decision::Tower},
     tandem_types::{BlockKey, Hash, Pubkey, Slot},
     tandem_vote::{AdoptedTower, LastVote, Lockout, TowerState, VoteTime},
 };

@@ -7,8 +7,9 @@ use {
     std::sync::{Arc, atomic::Ordering::Relaxed},
     tandem_block_processor::block_tree,
     tandem_bls::{Vote, VoteHistory},
+    tandem_fence::tower::StoredTower,
     tandem_node_state::NodeState,
-    tandem_tower_storage::{Comparison, StoreError, StoreSnapshot, StoredTower, VoteFile, VoteStore},
+    tandem_tower_storage::{Comparison, StoreError, StoreSnapshot, VoteFile, VoteStore},
     tandem_types::{Hash, Slot},
 };
 

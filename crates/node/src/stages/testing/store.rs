@@ -21,11 +21,11 @@ use {
     },
     tandem_fence::{
         Keys,
+        client::{Limits, RetryClock},
         kv::{Kv, KvError, Op, Txn, TxnReply},
-        memory::MemoryKv,
         records::{Nonce, OwnerRecord, Preference, Record},
     },
-    tandem_tower_storage::{Claim, ClaimRequest, LastSeen, Limits, RetryClock, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{Claim, ClaimRequest, LastSeen, MemoryKv, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, MonoTime, Signer, Term, UnixMillis},
 };
 

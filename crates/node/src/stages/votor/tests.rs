@@ -15,10 +15,11 @@ use {
         Takeover,
         inputs::{VoteRequest, VotingInput},
     },
+    tandem_fence::history::ProposedVote,
     tandem_genesis::{DevelopmentGenesis, ValidatorSpec},
     tandem_net::TpuIdentity,
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{ProposedVote, StoredHistory},
+    tandem_tower_storage::StoredHistory,
     tandem_types::{BlockId, Hash, Pubkey, Signer, Slot, Term},
     tokio::runtime::Runtime,
 };

@@ -8,8 +8,8 @@ use {
     crate::{
         auto::{Condition, Observation},
         event::{
-            Candidate, ChainStatus, ClaimFacts, Effect, Event, LeaderSchedule, NodeIdentity, OwnerHeartbeat, ReadId,
-            RefusalKind, RequestId, SetIdentity, StoreCall,
+            Candidate, ChainStatus, Effect, Event, LeaderSchedule, NodeIdentity, OwnerHeartbeat, ReadId, RefusalKind,
+            RequestId, SetIdentity, StoreCall,
         },
         machine::Machine,
         policy::Reason,
@@ -17,7 +17,8 @@ use {
     effects::{report_text, slot, text},
     node::machine,
     std::{collections::BTreeSet, time::Duration},
-    tandem_fence::{hints::ReleaseCause, records::IntentRecord},
+    tandem_coordination::{facts::ClaimFacts, intent::IntentRecord, legacy},
+    tandem_fence::records::ReleaseCause,
     tandem_types::{InstanceId, MonoTime, Pubkey, Term},
     words::Words,
 };
@@ -84,7 +85,7 @@ impl Oracle {
                 Effect::Lock => (self.unlocked, self.claimed) = (false, None),
                 Effect::Release { reason, .. } => {
                     assert!(!self.unlocked, "ORACLE given back before it was locked");
-                    self.cause = Some(ReleaseCause::parse(reason));
+                    self.cause = Some(legacy::parse_label(reason).0);
                 }
                 Effect::Claim { .. } => {
                     assert!(!self.unlocked, "ORACLE claimed while active");

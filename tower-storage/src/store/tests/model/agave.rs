@@ -3,15 +3,15 @@
 
 use {
     super::{oracle::RECORDS, process::ProcessId},
-    crate::{
-        testing::{TestSigner, vote},
-        tower::{StoredTower, TowerSigner},
-    },
+    crate::testing::{TestSigner, vote},
     std::{
         collections::BTreeMap,
         sync::{Mutex, PoisonError},
     },
-    tandem_fence::kv::{Op, Txn, TxnReply},
+    tandem_fence::{
+        kv::{Op, Txn, TxnReply},
+        tower::{StoredTower, TowerSigner},
+    },
     tandem_types::Slot,
 };
 

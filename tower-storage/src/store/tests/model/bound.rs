@@ -22,6 +22,9 @@ pub struct Budget {
     pub slots: u8,
     pub releases: u8,
     pub seals: u8,
+    pub silences: u8,
+    /// The number of claims that an operator asks for. All other claims are unattended.
+    pub operator_claims: u8,
     /// Whether the node reserves one more leader slot than it begins, which it may give back on stepping down.
     pub claims_ahead: bool,
     /// Whether each claim of the identity is a planned handover.
@@ -40,6 +43,9 @@ impl Budget {
             (Command::GiveBackAndRelease, self.releases, owns && self.claims_ahead),
             (Command::Release, self.releases, owns),
             (Command::Seal, self.seals, !owns),
+            (Command::SetIdentity, self.operator_claims, !owns),
+            (Command::Silence, self.silences, !owns),
+            (Command::FallSilent, self.silences, owns),
         ];
         all.into_iter().filter(|(_, left, may)| *left > 0 && *may).map(|(command, _, _)| command).collect()
     }
@@ -50,6 +56,8 @@ impl Budget {
             Command::TakeOver | Command::HandOver => self.claims -= 1,
             Command::Vote => self.votes -= 1,
             Command::Seal => self.seals -= 1,
+            Command::SetIdentity => self.operator_claims -= 1,
+            Command::Silence | Command::FallSilent => self.silences -= 1,
             Command::Lead | Command::LeadAndClaimAhead => self.slots -= 1,
             Command::Release | Command::GiveBackAndRelease => self.releases -= 1,
         }

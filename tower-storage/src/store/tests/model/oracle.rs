@@ -5,15 +5,15 @@ use {
         agave::AGAVE,
         process::{IDENTITIES, Outcome, Process, ProcessId, signer},
     },
-    crate::{testing::vote_account, tower::TowerSigner},
+    crate::{MemoryKv, testing::vote_account},
     std::{array, collections::BTreeSet, sync::LazyLock},
     tandem_fence::{
         agave_keys::{AgaveKeys, is_agave},
         keys::Keys,
-        kv::Revision,
-        memory::MemoryKv,
-        protocol::{Operation, ReadAll},
+        kv::{Op, Revision, Txn},
         records::{OwnerRecord, Record, WindowRecord},
+        tower::TowerSigner,
+        view::StoreView,
     },
     tandem_types::{Hash, Slot, Term},
     tandem_wire::tower_file::SavedTowerFile,
@@ -32,6 +32,7 @@ pub enum Breach {
     Doubt,
     WrongName,
     UsedAfterSeal,
+    SilenceBroken,
 }
 
 /// The process that sent a vote store transaction, and its term of identity ownership at that time.
@@ -53,6 +54,10 @@ pub struct Oracle {
     pub has_reused_a_slot: bool,
     /// Whether `vote-history export --seal` has succeeded, so that another validator may be voting.
     pub is_sealed: bool,
+    /// The revision of the directives when a silence was last acknowledged, until an operator claims.
+    silenced_at: Option<Revision>,
+    /// Whether an operator's claim has ended an acknowledged silence.
+    pub has_resumed: bool,
     /// Whether a process was cloned. Its clone's writes look like damage, so distrusting the vote store is no bug.
     pub has_copies: bool,
     found: BTreeSet<Breach>,
@@ -95,21 +100,34 @@ impl Oracle {
         }
         let newest = RECORDS.towers().filter_map(|key| last_vote(before, key)).max();
         for key in RECORDS.towers().filter(|key| changed(key)) {
-            self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
             // A tower is taken over as it is, or written once more.
             let is_copy = RECORDS.towers().any(|other| value(before, other) == value(after, key));
+            let is_taken_over = is_copy && newest_term(after) > newest_term(before);
+            self.insist(self.may_write(sender) || is_taken_over, Breach::WriteWithoutTerm);
+            self.insist(self.silenced_at.is_none() || is_taken_over, Breach::SilenceBroken);
             let last = last_vote(after, key);
             self.insist(last > newest || is_copy && last == newest, Breach::TowerNotGrown);
         }
     }
 
     fn write_owner(&mut self, sender: Sender, before: &MemoryKv, after: &MemoryKv) {
-        let newest = |store| RECORDS.identities.iter().filter_map(|names| Some(owner(store, names)?.term)).max();
-        match predecessor(after).filter(|(_, new)| Some(new.term) > newest(before)) {
-            Some((_, new)) => self.holder = Some(Sender { term: Some(new.term), ..sender }),
+        match predecessor(after).filter(|(_, new)| Some(new.term) > newest_term(before)) {
+            Some((_, new)) => {
+                self.holder = Some(Sender { term: Some(new.term), ..sender });
+                if let Some(silenced_at) = self.silenced_at.take() {
+                    // Only an operator who has seen the silence may end it (see `request_for`).
+                    self.insist(new.slot_at_claim >= silenced_at, Breach::SilenceBroken);
+                    self.has_resumed = true;
+                }
+            }
+            // A command for silence begins a term that nobody owns.
+            None if predecessor(after).is_none() && newest_term(after) > newest_term(before) => self.holder = None,
             // Without a new term, the write must be a release.
             None => {
-                self.insist(predecessor(after).is_none() && newest(after) == newest(before), Breach::TermNotGrown);
+                self.insist(
+                    predecessor(after).is_none() && newest_term(after) == newest_term(before),
+                    Breach::TermNotGrown,
+                );
                 self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
                 self.holder = None;
             }
@@ -124,9 +142,11 @@ impl Oracle {
 
     /// Checks that a read of the vote store reports the identity's real owner.
     fn read_all(&mut self, store: &MemoryKv, keys: &Keys) {
-        let read_all = ReadAll::new(keys);
-        let view = read_all.interpret(&store.clone().apply(read_all.txn()));
-        let is_named = view.is_ok_and(|view| match (self.holder, view.owner.map(|owner| owner.value)) {
+        // The towers are left out, because verifying them takes long.
+        let mut reads = StoreView::reads(keys);
+        reads.retain(|op| !matches!(op, Op::Get { key } if key.ends_with("/tower")));
+        let view = StoreView::decode(keys.clone(), store.clone().apply(&Txn::of(reads)));
+        let is_named = view.is_ok_and(|view| match (self.holder, view.owner) {
             (Some(Sender { who: ProcessId { node: AGAVE, .. }, .. }), Some(owner)) => is_agave(&owner),
             (Some(holder), Some(owner)) => holder.term == Some(owner.term) && !owner.released && !is_agave(&owner),
             (None, owner) => owner.is_none_or(|owner| owner.released),
@@ -176,6 +196,10 @@ impl Oracle {
                 self.insist(*first > self.led[process.identity], Breach::SlotTwice);
                 self.led[process.identity] = *last;
                 self.has_reused_a_slot |= self.given_back == Some(*first);
+            }
+            Outcome::Silenced => {
+                self.insist(self.holder.is_none(), Breach::SilenceBroken);
+                self.silenced_at = keys(0, false).directives().map(|key| revision(store, &key));
             }
             Outcome::Nothing => {}
             Outcome::Doubts(_reason) => self.insist(self.has_copies, Breach::Doubt),
@@ -234,6 +258,10 @@ fn owner(store: &MemoryKv, names: &Names) -> Option<OwnerRecord> {
 fn predecessor(store: &MemoryKv) -> Option<(&'static Names, OwnerRecord)> {
     let owners = RECORDS.identities.iter().filter_map(|names| Some((names, owner(store, names)?)));
     owners.filter(|(_, owner)| !owner.released && owner.moved_to.is_none()).max_by_key(|(_, owner)| owner.term)
+}
+
+fn newest_term(store: &MemoryKv) -> Option<Term> {
+    RECORDS.identities.iter().filter_map(|names| Some(owner(store, names)?.term)).max()
 }
 
 fn watermark(store: &MemoryKv, names: &Names) -> Slot {

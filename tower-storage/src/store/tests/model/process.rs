@@ -1,18 +1,13 @@
 //! Makes a process that uses the vote store copyable for the model checker. A blocking call cannot be copied midway,
 //! but it is deterministic, so running it again with the replies received so far yields its next request.
+//! The kernel's terms and proofs cannot be copied at all, so each run also repeats the process's earlier commands.
 
 use {
     crate::{
-        decision::TowerVoteDecision,
-        error::{ClaimError, RecordError, StoreError},
+        error::{ClaimError, StoreError},
         last_seen::LastSeen,
-        retry_clock::RetryClock,
-        store::{
-            Batch, ClaimRequest, LeaderSlotClaim, Limits, OwnedTerm, RecordPosition, RecordedBatch, VoteStore,
-            VoteStoreConfig,
-        },
+        store::{ClaimRequest, StoreSnapshot, VoteStore, VoteStoreConfig},
         testing::{TestSigner, request, vote, vote_account},
-        tower::TowerSigner,
     },
     std::{
         collections::HashMap,
@@ -20,10 +15,15 @@ use {
         sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
         time::Duration,
     },
+    tandem_coordination::directives::{Authority, ClaimOptions},
     tandem_fence::{
+        client::{Limits, RetryClock},
+        error::RecordError,
         kv::{Kv, KvError, Txn, TxnReply},
-        protocol::ClaimOptions,
-        records::Nonce,
+        owned_term::votes::{Batch, RecordedBatch},
+        proofs::{LeaderSlotClaim, RecordPosition},
+        records::{Nonce, ReleaseCause},
+        tower::{TowerSigner, decision::TowerVoteDecision},
     },
     tandem_types::{Hash as BankHash, InstanceId, Keypair, Slot, Term, UnixMillis},
 };
@@ -50,6 +50,12 @@ pub enum Command {
     GiveBackAndRelease,
     /// Reads the vote store and seals it against further voting, whoever owns the identity.
     Seal,
+    /// Claims the identity in a planned handover that an operator has asked for, which ends a silence.
+    SetIdentity,
+    /// Releases the identity with the cause `Silence`.
+    FallSilent,
+    /// Reads the vote store and orders silence, whoever owns the identity.
+    Silence,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -63,12 +69,31 @@ pub struct ProcessId {
 pub struct Process {
     /// The index of the process's identity among those that share the vote account.
     pub identity: usize,
-    // The mutex only provides `Sync`. The store is copied and never changed.
+    past: Past,
+    // The mutex only provides `Sync`. The store is never changed.
     store: Mutex<VoteStore>,
     /// A reserved leader slot without a block yet. The block may be begun at any time, until the slot is given back.
     pub unused: Option<LeaderSlotClaim>,
     /// A hash of all state that affects the process's behavior, which excludes error texts.
     digest: u64,
+}
+
+/// The start of a process and its commands since, from which its state can be rebuilt.
+#[derive(Clone)]
+struct Past {
+    opening: VoteStoreConfig,
+    known: Option<LastSeen>,
+    is_mirrored: bool,
+    commands: Vec<(Command, Recording)>,
+}
+
+impl Past {
+    fn open(&self, tape: &Tape) -> VoteStore {
+        let store = VoteStore::open(Box::new(tape.clone()), Box::new(tape.clone()), self.opening);
+        let mut store = if self.is_mirrored { store.mirror_agave() } else { store };
+        self.known.iter().for_each(|known| store.remember(known));
+        store
+    }
 }
 
 /// A point in the middle of a command, given by the vote store's replies so far.
@@ -103,6 +128,8 @@ pub enum Outcome {
     },
     /// The vote store is sealed, and the exported tower ends with this slot.
     Sealed(Slot),
+    /// A command for silence has reported success.
+    Silenced,
     /// The command gave no right to sign: it was refused, lost the identity, timed out or released the identity.
     Nothing,
     /// The process has quarantined the vote store as damaged or restored.
@@ -119,18 +146,13 @@ impl Process {
             instance,
             limits: LIMITS,
         };
-        let tape = Tape::default();
-        let mut store = VoteStore::open(Box::new(tape.clone()), Box::new(tape), opening);
-        if is_mirrored {
-            store = store.mirror_agave();
-        }
-        known.iter().for_each(|known| store.remember(known));
-        Self::of(store, identity, None)
+        let past = Past { opening, known: known.cloned(), is_mirrored, commands: Vec::new() };
+        Self::of(past.open(&Tape::default()), identity, None, past)
     }
 
-    fn of(store: VoteStore, identity: usize, unused: Option<LeaderSlotClaim>) -> Self {
+    fn of(store: VoteStore, identity: usize, unused: Option<LeaderSlotClaim>, past: Past) -> Self {
         let digest = digest(&store, unused.as_ref());
-        Self { identity, store: Mutex::new(store), unused, digest }
+        Self { identity, past, store: Mutex::new(store), unused, digest }
     }
 
     fn store(&self) -> MutexGuard<'_, VoteStore> {
@@ -166,14 +188,20 @@ impl Runs {
 
 fn run(CommandState { who, process, command, nonces, answers }: &CommandState) -> Progress {
     let recording = Recording { answers: answers.to_vec(), next_nonce: *nonces, ..Recording::default() };
-    let tape = Tape(Arc::new(Mutex::new(recording)));
-    let mut store = copy(&process.store(), Box::new(tape.clone()), Box::new(tape.clone()));
-    let mut unused = process.unused.as_ref().map(LeaderSlotClaim::copy);
-    let outcome = perform(&mut store, &mut unused, *who, signer(process.identity), *command);
+    let (tape, mut past) = (Tape::default(), process.past.clone());
+    past.commands.push((*command, recording));
+    let (mut store, mut unused, mut outcome) = (past.open(&tape), None, Outcome::Nothing);
+    for (command, recording) in &past.commands {
+        *tape.recording() = recording.clone();
+        outcome = perform(&mut store, &mut unused, *who, signer(process.identity), *command);
+        // The digest leaves these out. Each command has its own clock and reads before it claims, and a process that
+        // knows of the fence releases nothing in this model.
+        (store.client.gave_up_at, store.client.last_refusal, store.seen, store.handed_over) = (None, None, None, None);
+    }
     match tape.recording().asks.take() {
         // Everything that the process did after the unanswered request is discarded.
         Some(txn) => Progress::Asks(Arc::new(txn)),
-        None => Progress::Did(Arc::new(Process::of(store, process.identity, unused)), Arc::new(outcome)),
+        None => Progress::Did(Arc::new(Process::of(store, process.identity, unused, past)), Arc::new(outcome)),
     }
 }
 
@@ -199,11 +227,9 @@ fn perform(
     command: Command,
 ) -> Outcome {
     match command {
-        Command::TakeOver | Command::HandOver => {
-            let options =
-                ClaimOptions { handover: (command == Command::HandOver).then(String::new), ..Default::default() };
+        Command::TakeOver | Command::HandOver | Command::SetIdentity => {
             let claimed = match store.read() {
-                Ok(snapshot) => store.claim(ClaimRequest { options, ..request(&snapshot) }),
+                Ok(snapshot) => store.claim(request_for(command, &snapshot)),
                 Err(StoreError::Quarantined { reason, .. }) => return Outcome::Doubts(reason),
                 Err(_no_answer) => return Outcome::Nothing,
             };
@@ -224,6 +250,15 @@ fn perform(
             }
             Ok(Err(_)) | Err(_) => Outcome::Nothing,
         },
+        Command::Silence => match store.read().map_err(Into::into).and_then(|seen| store.silence(request(&seen))) {
+            Ok(_) => Outcome::Silenced,
+            Err(ClaimError::Quarantined { reason, .. }) => Outcome::Doubts(reason),
+            Err(_refused_or_no_answer) => Outcome::Nothing,
+        },
+        Command::FallSilent => {
+            store.explain(ReleaseCause::Silence, "");
+            store.release(UnixMillis(1)).map_or(Outcome::Nothing, |()| Outcome::Silenced)
+        }
         Command::Vote => {
             let tower = store.tower().map(|tower| tower.tower().clone()).unwrap_or_default();
             // Each node is on a fork of its own: two votes for one slot contradict each other.
@@ -266,55 +301,21 @@ fn not_recorded(error: RecordError) -> Outcome {
     }
 }
 
-/// Copies a vote store onto another backend and clock. It lists every field, so that a new one cannot be forgotten.
-fn copy(store: &VoteStore, kv: Box<dyn Kv>, retry_clock: Box<dyn RetryClock>) -> VoteStore {
-    let owned_term = store.owned_term.as_ref().map_err(String::clone).map(|owned_term| OwnedTerm {
-        held: owned_term.held,
-        owner: owned_term.owner.clone(),
-        log: owned_term.log.clone(),
-        tower: owned_term.tower.clone(),
-        base: owned_term.base.clone(),
-        votes: owned_term.votes.clone(),
-        history_at_claim: owned_term.history_at_claim.clone(),
-        leader_slots: owned_term.leader_slots.clone(),
-    });
-    VoteStore {
-        kv,
-        retry_clock,
-        keys: store.keys.clone(),
-        identity: store.identity,
-        vote_account: store.vote_account,
-        finds_account: store.finds_account,
-        chain: store.chain.clone(),
-        instance: store.instance,
-        limits: store.limits,
-        seen_revision: store.seen_revision,
-        newest_term: store.newest_term,
-        newest_vote: store.newest_vote,
-        highest_watermark: store.highest_watermark,
-        quarantine: store.quarantine.clone(),
-        accepted: store.accepted,
-        // Only a claim uses this, and each command that claims reads first.
-        seen: None,
-        owned_term,
-        // A process that knows of the fence releases nothing in this model.
-        handed_over: None,
-        // Each command has its own clock.
-        gave_up_at: None,
-    }
+/// Returns the request of a takeover. An operator's tells the oracle, in place of a slot, which directives it has seen.
+fn request_for(command: Command, snapshot: &StoreSnapshot) -> ClaimRequest {
+    let authority = if command == Command::SetIdentity { Authority::Operator } else { Authority::Unattended };
+    let handover = (command != Command::TakeOver).then(|| (ReleaseCause::Handover, String::new()));
+    let slot_at_claim = if authority == Authority::Operator { snapshot.directives_revision } else { 0 };
+    let options = ClaimOptions { authority, handover, ..ClaimOptions::default() };
+    ClaimRequest { options, slot_at_claim, ..request(snapshot) }
 }
 
 fn digest(store: &VoteStore, unused: Option<&LeaderSlotClaim>) -> u64 {
     let mut hasher = DefaultHasher::new();
     (&store.known().encode(), store.instance, unused.map(LeaderSlotClaim::slot)).hash(&mut hasher);
-    if let Ok(OwnedTerm { held, owner, log, tower, base, votes, history_at_claim: _, leader_slots }) = &store.owned_term
-    {
-        (
-            format!("{held:?}{owner:?}{log:?}{base:?}{votes:?}{leader_slots:?}"),
-            tower.as_ref().map(|tower| tower.bytes()),
-        )
-            .hash(&mut hasher);
-    }
+    // The keys of a previous identity decide what the next read asks for.
+    store.keys.before().map(|before| before.identity()).hash(&mut hasher);
+    format!("{:?}", store.ownership.as_ref().ok()).hash(&mut hasher);
     hasher.finish()
 }
 
@@ -322,7 +323,7 @@ fn digest(store: &VoteStore, unused: Option<&LeaderSlotClaim>) -> u64 {
 #[derive(Clone, Default)]
 struct Tape(Arc<Mutex<Recording>>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Recording {
     answers: Vec<Arc<Answer>>,
     played: usize,

@@ -29,8 +29,13 @@ pub fn of(bound: &Bound, has_copies: bool, is_one_identity: bool) -> Vec<Propert
         Property::always("a sealed store is not used", |_, world: &World| {
             !world.oracle.has_found(Breach::UsedAfterSeal)
         }),
+        Property::always("a silence is obeyed", |_, world: &World| !world.oracle.has_found(Breach::SilenceBroken)),
     ];
     // The invariants only mean something if the interesting states are reached.
+    if bound.nodes.iter().any(|budget| budget.silences > 0) {
+        properties.push(Property::sometimes("an operator ends a silence", |_, w: &World| w.oracle.has_resumed));
+        return properties;
+    }
     if bound.nodes.iter().any(|budget| budget.seals > 0) {
         properties
             .push(Property::sometimes("votes are sealed", |_, w: &World| w.oracle.is_sealed && w.oracle.voted > 0));

@@ -7,13 +7,15 @@ use {
         oracle::{Oracle, RECORDS, Sender, keys},
         process::{Answer, Command, CommandState, Process, ProcessId, Progress, Runs},
     },
-    crate::last_seen::LastSeen,
+    crate::{MemoryKv, last_seen::LastSeen},
     stateright::{Model, Property},
-    std::sync::Arc,
+    std::{
+        hash::{Hash, Hasher},
+        sync::Arc,
+    },
     tandem_fence::{
         keys::Keys,
         kv::{KvError, Op, Txn, TxnReply},
-        memory::MemoryKv,
     },
     tandem_types::InstanceId,
 };
@@ -68,13 +70,20 @@ struct DelayedRequest {
     only_at: Option<[u8; 8]>,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 struct RunningCommand {
     command: Command,
     /// The first of the nonces that identify this command's writes.
     nonces: u64,
     answers: Vec<Arc<Answer>>,
     asks: Arc<Txn>,
+}
+
+/// The next request is left out to save time, because it follows from the process and its replies.
+impl Hash for RunningCommand {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.command, self.nonces, &self.answers).hash(state);
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -133,8 +142,8 @@ impl Protocol {
 
     /// Returns the start of a nonce range that is distinct for each command of each process.
     fn nonces(&self, node: &Node) -> u64 {
-        let Budget { claims, votes, slots, releases, seals, .. } = node.left;
-        let commands_left = u64::from(claims + votes + slots + releases + seals);
+        let Budget { claims, votes, slots, releases, seals, silences, operator_claims, .. } = node.left;
+        let commands_left = u64::from(claims + votes + slots + releases + seals + silences + operator_claims);
         match self.plant {
             PlantedBug::Clones => 0,
             PlantedBug::Nothing | PlantedBug::Ignores(_) => {
@@ -286,7 +295,10 @@ impl Model for Protocol {
                 // The first transaction of a takeover only reads.
                 let writes = match &node.doing {
                     Some(doing) => writes(&doing.asks),
-                    None => !matches!(command, Command::TakeOver | Command::HandOver | Command::Seal),
+                    None => !matches!(
+                        command,
+                        Command::TakeOver | Command::HandOver | Command::Seal | Command::SetIdentity | Command::Silence
+                    ),
                 };
                 let outcomes = outcomes(world.faults, writes);
                 actions.extend(outcomes.iter().map(|delivery| Action::Step { node: at, command, delivery: *delivery }));

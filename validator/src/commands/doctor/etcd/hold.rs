@@ -11,11 +11,11 @@ use {
         },
         config::tower_storage,
     },
+    tandem_coordination::hints::HoldRecord,
     tandem_env::wall_clock,
     tandem_etcd::EtcdKv,
     tandem_fence::{
         Keys,
-        hints::HoldRecord,
         kv::{Kv, Op, Txn},
         records::Record,
     },

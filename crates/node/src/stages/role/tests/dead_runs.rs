@@ -10,9 +10,10 @@ use {
         startup::runs,
         topology::{Readers, RoleOut},
     },
+    tandem_coordination::facts::StoreFacts,
     tandem_failover::inputs::{StoreCommand, VotingInput},
     tandem_fence::records::{Nonce, OwnerRecord, Preference},
-    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, StoreFacts, config::CHAIN_TOWER_HOLD_SLOTS},
+    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, config::CHAIN_TOWER_HOLD_SLOTS},
     tandem_types::{InstanceId, Signer, Term, UnixMillis},
 };
 
@@ -88,6 +89,9 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
         ended: None,
         machine: None,
         handover: None,
+        machine_name: None,
+        release_cause: None,
+        handover_cause: None,
     };
     Box::new(StoreFacts {
         owner: Some(owner),
@@ -101,7 +105,9 @@ fn owned_by(instance: InstanceId) -> Box<StoreFacts> {
         beat: 0,
         accepted: false,
         is_sealed: false,
-        file: tandem_role::event::FileFacts::Nothing,
+        directives: Ok(Default::default()),
+        directives_revision: 0,
+        file: tandem_coordination::facts::FileFacts::Nothing,
     })
 }
 

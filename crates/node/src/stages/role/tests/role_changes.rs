@@ -7,16 +7,13 @@ use {
         topology::{GossipCommand, ProducerInput, Readers, RoleOut},
     },
     std::time::Duration,
+    tandem_coordination::{facts::StoreFacts, intent::IntentRecord},
     tandem_failover::{
         VoterInput,
         inputs::{PreparedHistory, StoreCommand, VotingInput},
     },
-    tandem_fence::records::IntentRecord,
     tandem_identity::Permit,
-    tandem_role::{
-        config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss, OnRestart},
-        event::StoreFacts,
-    },
+    tandem_role::config::{CHAIN_TOWER_HOLD_SLOTS, Config, ConfiguredRole, Failback, OnLoss, OnRestart},
     tandem_telemetry::Counter,
     tandem_types::{InstanceId, Pubkey, Signer, Term},
     tandem_wire::contact_info::{ContactInfo, SocketTag, Version},
@@ -130,7 +127,9 @@ impl Bench {
             beat: 0,
             accepted: false,
             is_sealed: false,
-            file: tandem_role::event::FileFacts::Nothing,
+            directives: Ok(Default::default()),
+            directives_revision: 0,
+            file: tandem_coordination::facts::FileFacts::Nothing,
         };
         self.send(RoleInput::Event(Event::StoreRead { read, facts: Box::new(facts) }));
         assert!(matches!(self.wanted().as_slice(), [StoreCommand::Claim { .. }]));

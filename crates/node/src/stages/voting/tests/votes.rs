@@ -1,9 +1,6 @@
 use {
-    super::*,
-    tandem_bls::Vote,
-    tandem_failover::inputs::VoteRequest,
-    tandem_tower_storage::{ProposedVote, StoredHistory},
-    tandem_types::BlockId,
+    super::*, tandem_bls::Vote, tandem_failover::inputs::VoteRequest, tandem_fence::history::ProposedVote,
+    tandem_tower_storage::StoredHistory, tandem_types::BlockId,
 };
 
 #[test]

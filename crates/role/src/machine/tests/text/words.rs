@@ -2,12 +2,12 @@
 
 use {
     super::{ME, intent},
-    crate::event::{FileFacts, StoreFacts},
     std::collections::BTreeMap,
-    tandem_fence::{
-        hints::ReleaseCause,
-        records::{Nonce, OwnerRecord, Preference},
+    tandem_coordination::{
+        facts::{FileFacts, StoreFacts},
+        legacy,
     },
+    tandem_fence::records::{Nonce, OwnerRecord, Preference, ReleaseCause},
     tandem_types::{InstanceId, Term, UnixMillis},
 };
 
@@ -72,9 +72,12 @@ impl<'a> Words<'a> {
             nonce: Nonce::default(),
             vote_account: None,
             moved_to: None,
-            ended: CAUSES.iter().find(|(word, _)| rest.contains(word)).map(|(_, cause)| cause.label("why")),
+            ended: CAUSES.iter().find(|(word, _)| rest.contains(word)).map(|(_, cause)| legacy::label(*cause, "why")),
             machine: self.values.get("machine").map(|id| (*id).to_owned()),
             handover: self.has("planned").then(|| "set-identity".to_owned()),
+            machine_name: None,
+            release_cause: None,
+            handover_cause: None,
         })
     }
 
@@ -92,6 +95,8 @@ impl<'a> Words<'a> {
             beat: self.number("beat").unwrap_or(0),
             accepted: self.has("accepted"),
             is_sealed: self.has("sealed"),
+            directives: Ok(Default::default()),
+            directives_revision: 0,
             file: match self.values.get("file").copied() {
                 None => FileFacts::Nothing,
                 Some("outdated") => FileFacts::Outdated("outdated".into()),

@@ -1,0 +1,223 @@
+//! Defines the vote store records that guide automatic failover: heartbeats, each machine's status and `failover hold`.
+//! Losing or forging one can cause a late or needless failover, but never a conflicting vote.
+
+use {
+    serde::{Deserialize, Deserializer, Serialize},
+    tandem_fence::records::Record,
+    tandem_types::{Slot, Term, UnixMillis},
+};
+
+/// The heartbeat that the identity's owner writes to the vote store.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct HeartbeatRecord {
+    pub term: Term,
+    pub beat: u64,
+    #[serde(default)]
+    pub tip: Slot,
+    /// Whether the heartbeat's sender votes or is about to. If not, standbys ignore the heartbeat and may take over.
+    #[serde(default = "yes")]
+    pub may_vote: bool,
+    /// Whether the identity's owner sees blocks being finalized.
+    #[serde(default)]
+    pub finalizes: bool,
+    /// The identity owner's wall clock time, for display only.
+    #[serde(default)]
+    pub at: UnixMillis,
+}
+
+/// Returns the default of `may_vote` for heartbeats from versions without that field.
+fn yes() -> bool {
+    true
+}
+
+/// The state of `failover hold`. While it is on, no standby promotes itself.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct HoldRecord {
+    pub on: bool,
+    pub by: String,
+    #[serde(deserialize_with = "one_line")]
+    pub reason: String,
+    pub at: UnixMillis,
+    /// The time at which `failover hold` expires, by the reader's wall clock.
+    #[serde(default)]
+    pub until: Option<UnixMillis>,
+    /// How often `failover hold` has been changed. Each change uses this count as the number of its audit log entry.
+    #[serde(default)]
+    pub count: u64,
+}
+
+impl HoldRecord {
+    /// Returns whether automatic failover is suspended: `failover hold` is on and has not expired.
+    pub fn holds(&self, now: UnixMillis) -> bool {
+        self.on && self.until.is_none_or(|until| now < until)
+    }
+
+    /// Returns the `failover hold` to assume if its record is unreadable: on, because not failing over is always safe.
+    pub fn unreadable() -> Self {
+        let reason = "the hold record in the store cannot be read".to_owned();
+        Self { on: true, by: String::new(), reason, at: UnixMillis(0), until: None, count: 0 }
+    }
+}
+
+/// An entry in the vote store's audit log for anything but a change of the identity's owner.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NoteRecord {
+    pub at: UnixMillis,
+    pub by: String,
+    #[serde(deserialize_with = "one_line")]
+    pub what: String,
+}
+
+/// Escapes the control characters in a text, so that it cannot break a line or send codes to a terminal.
+pub fn printable(text: &str) -> String {
+    text.chars().map(|sign| if sign.is_control() { sign.escape_default().to_string() } else { sign.into() }).collect()
+}
+
+/// Deserializes a string and escapes its control characters, because the Tandem version that stored it may not have.
+fn one_line<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {
+    String::deserialize(input).map(|text| printable(&text))
+}
+
+/// The status that each machine publishes in the vote store. It has an etcd lease, so it expires if the machine dies.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct PresenceRecord {
+    pub host: String,
+    pub version: String,
+    pub role: String,
+    pub identity: String,
+    pub tip: Slot,
+    pub caught_up: bool,
+    /// The text that says whether the machine would promote itself, or `None` if automatic failover is off there.
+    #[serde(default)]
+    pub auto: Option<String>,
+    /// The machine's wall clock time, for display only.
+    pub at: UnixMillis,
+    /// The machine's current problems, each as "problem; remedy".
+    #[serde(default)]
+    pub problems: Vec<String>,
+    /// Whether the machine has a problem that would cost it votes or blocks as the identity's owner.
+    #[serde(default)]
+    pub is_unfit: bool,
+    /// Whether the voting machine asks a standby to take over, for example because its votes or blocks do not land.
+    #[serde(default)]
+    pub asks_for_handover: bool,
+    /// How long a write to the vote store usually takes from the reporting machine.
+    #[serde(default)]
+    pub store_latency_ms: u64,
+    /// The machine's Jito tip flags as text, which `pair check` compares. Older Tandem versions leave it empty.
+    #[serde(default)]
+    pub tip_flags: String,
+    /// The git commit that the machine's binary was built from. Older Tandem versions omit this and all later fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// The start time of the process by its own wall clock, which tells two processes with the same `host` apart.
+    #[serde(default)]
+    pub started_at: UnixMillis,
+    /// The kind of each entry of `problems`, in the same order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problem_kinds: Vec<String>,
+    /// The reason why this standby would refuse to take the identity over, as "problem; remedy".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objection: Option<String>,
+    /// The results of the machine's health checks and the state of its operator alerts. Tandem 0.2.0 omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<SharedHealth>,
+    /// The round trip to the BAM node that the machine would use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bam_round_trip_us: Option<u64>,
+    /// Whether the machine has a route to a multicast group for shreds, or `None` if it does not check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_multicast_route: Option<bool>,
+}
+
+/// A machine's health report. It is raw JSON, so that other versions can still parse a `PresenceRecord` containing it.
+pub type SharedHealth = serde_json::Value;
+
+impl PresenceRecord {
+    /// Returns true if the machine is the identity's owner and the chain shows that its blocks are lost.
+    pub fn reports_lost_blocks(&self) -> bool {
+        self.asks_for_handover && self.problem_kinds.iter().any(|kind| kind == LEADER_SLOTS_LOST)
+    }
+}
+
+/// The name of the problem that an identity's owner reports when its blocks are skipped.
+pub const LEADER_SLOTS_LOST: &str = "leader_slots_lost";
+
+/// The address at which a machine serves the genesis and snapshots to the other machine of its pair.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FilesRecord {
+    pub host: String,
+    /// The server's address as `IP:PORT`.
+    pub address: String,
+    /// The genesis hash in base58.
+    pub genesis_hash: String,
+    /// The machine's wall clock time, for display only.
+    pub at: UnixMillis,
+}
+
+impl Record for HeartbeatRecord {
+    const KIND: &'static str = "alive";
+}
+impl Record for HoldRecord {
+    const KIND: &'static str = "hold";
+}
+impl Record for FilesRecord {
+    const KIND: &'static str = "files";
+}
+impl Record for NoteRecord {
+    const KIND: &'static str = "note";
+}
+impl Record for PresenceRecord {
+    const KIND: &'static str = "machine";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_presence_record_of_an_earlier_version_has_no_problems() {
+        let old = br#"{"host":"a","version":"1","role":"ACTIVE","identity":"I","tip":5,"caught_up":true,"at":3}"#;
+        let record = PresenceRecord::decode(old).expect("it can be read");
+        assert!(record.problems.is_empty() && !record.is_unfit && !record.asks_for_handover);
+        assert_eq!((record.commit, record.objection, record.started_at), (None, None, UnixMillis(0)));
+    }
+
+    #[test]
+    fn the_released_version_reads_our_presence_record() {
+        /// A copy of Tandem 0.1.0's `PresenceRecord`, for testing that the current format is compatible with it.
+        #[derive(Serialize, Deserialize)]
+        struct OldRecord {
+            host: String,
+            version: String,
+            role: String,
+            identity: String,
+            tip: Slot,
+            caught_up: bool,
+            #[serde(default)]
+            auto: Option<String>,
+            at: UnixMillis,
+        }
+        impl Record for OldRecord {
+            const KIND: &'static str = "machine";
+        }
+        let (commit, objection) = (Some("0123456789".into()), Some("no key; add it".into()));
+        let ours = PresenceRecord { tip: 5, commit, objection, problem_kinds: vec!["k".into()], ..Default::default() };
+        assert_eq!(OldRecord::decode(&ours.encode()).expect("it can be read").tip, 5);
+    }
+
+    #[test]
+    fn control_characters_in_a_reason_are_escaped() {
+        let hold = HoldRecord { reason: "a\nb \x1b[31m é".into(), ..HoldRecord::unreadable() };
+        assert_eq!(HoldRecord::decode(&hold.encode()).unwrap().reason, r"a\nb \u{1b}[31m é");
+    }
+
+    #[test]
+    fn a_hold_ends_by_itself_or_by_hand() {
+        let hold = |on, until| HoldRecord { on, until, ..HoldRecord::unreadable() };
+        let now = UnixMillis(100);
+        assert!(hold(true, None).holds(now) && hold(true, Some(UnixMillis(101))).holds(now));
+        assert!(!hold(true, Some(now)).holds(now) && !hold(false, None).holds(now));
+        assert!(HoldRecord::unreadable().holds(now));
+    }
+}

@@ -1,0 +1,171 @@
+//! Reads and writes the forms that older versions use for causes and directives. Only this module parses English text.
+//!
+//! | directive | old form |
+//! |---|---|
+//! | silence, exit | the suffix of the text with which the last owner released |
+//! | hold | the identity's `hold` key |
+//! | seal | the shape of the vote account's record |
+
+use {
+    crate::{
+        audit_log::LogRecord,
+        directives::{Command, Directives, DirectivesRecord},
+        hints::HoldRecord,
+        intent::IntentRecord,
+    },
+    std::iter,
+    tandem_fence::{
+        keys::Keys,
+        kv::{KeyValue, TxnReply, Versioned},
+        records::{AccountRecord, OwnerRecord, Record, ReleaseCause, SEALED_ACCOUNT_SHAPE},
+    },
+    tandem_types::Term,
+};
+
+/// The reason that older versions recognize as the failback of a restarted primary.
+pub const RESTART: &str = "restart";
+/// The reason that older versions recognize as the replacement of an unhealthy owner.
+pub const OWNER_UNHEALTHY: &str = "automatic: the owner's votes or blocks do not reach the chain";
+/// The host name under which `validator pair rescue` claims.
+pub const RESCUE_HOST: &str = "validator pair rescue";
+
+/// Returns why the identity was released, or `None` if it was not.
+pub fn release_cause(owner: &OwnerRecord) -> Option<ReleaseCause> {
+    let of_text = || parse_label(owner.ended.as_deref().unwrap_or_default()).0;
+    owner.released.then(|| owner.release_cause.unwrap_or_else(of_text))
+}
+
+/// Returns why the previous owner was relieved, or `None` if this owner's claim was no planned handover.
+pub fn handover_cause(owner: &OwnerRecord) -> Option<ReleaseCause> {
+    owner.handover_cause.or_else(|| owner.handover.as_deref().map(request_cause))
+}
+
+/// Returns the cause with which an owner releases when it follows this request.
+pub fn intent_cause(intent: &IntentRecord) -> ReleaseCause {
+    request_cause(&intent.reason)
+}
+
+/// Returns the cause that the reason of a handover stands for.
+pub fn request_cause(reason: &str) -> ReleaseCause {
+    match reason {
+        OWNER_UNHEALTHY => ReleaseCause::Failure,
+        RESTART => ReleaseCause::Failback,
+        _ => ReleaseCause::Handover,
+    }
+}
+
+/// Returns why the identity was released according to an audit entry, or `None` if it was not released.
+pub fn logged_cause(log: &LogRecord) -> Option<ReleaseCause> {
+    log.released_at.map(|_| parse_label(log.ended.as_deref().unwrap_or_default()).0)
+}
+
+/// Returns the stored text of a release. All operator commands begin with `cause=operator`, which Tandem 0.2.0
+/// understands, and differ in a suffix.
+pub fn label(cause: ReleaseCause, reason: &str) -> String {
+    let (prefix, suffix) = affixes(cause);
+    format!("{prefix}{reason}{suffix}")
+}
+
+/// Splits a text of [`label`] into its cause and reason. A missing or unknown cause counts as `Operator`.
+pub fn parse_label(text: &str) -> (ReleaseCause, &str) {
+    use ReleaseCause::*;
+    let split = |cause| Some((cause, text.strip_prefix(affixes(cause).0)?.strip_suffix(affixes(cause).1)?));
+    [Exit, Silence, Handover, Failback, Failure, Operator].into_iter().find_map(split).unwrap_or((Operator, text))
+}
+
+fn affixes(cause: ReleaseCause) -> (&'static str, &'static str) {
+    match cause {
+        ReleaseCause::Operator => ("cause=operator; ", ""),
+        ReleaseCause::Exit => ("cause=operator; ", " [exit]"),
+        ReleaseCause::Silence => ("cause=operator; ", " [silence]"),
+        ReleaseCause::Handover => ("cause=operator; ", " [handover]"),
+        ReleaseCause::Failback => ("cause=failback; ", ""),
+        ReleaseCause::Failure => ("cause=failure; ", ""),
+    }
+}
+
+/// Applies to the record what older versions have written after it, and also returns the vote account's newest term.
+/// It uses only the order of revisions, because `pair rescue` keeps that order but not the numbers.
+pub(crate) fn merge(record: Option<Versioned<DirectivesRecord>>, keys: &Keys, reply: &TxnReply) -> (Directives, Term) {
+    let (mut directives, recorded_term, recorded_at) =
+        record.map(|record| (record.value.directives, record.value.term, record.mod_revision)).unwrap_or_default();
+    let identities = || iter::once(keys).chain(keys.before());
+    let written_later = |key: String| reply.get(&key).filter(|entry| entry.mod_revision > recorded_at);
+
+    let newest_hold = identities().filter_map(|keys| written_later(keys.hold())).max_by_key(|entry| entry.mod_revision);
+    directives.hold = newest_hold.map(hold).or(directives.hold);
+
+    // Every version writes the account's record when it seals or unseals, so that form is never outdated.
+    let account = keys.account().and_then(|(_, key)| reply.record::<AccountRecord>(&key).ok()?);
+    directives.is_sealed = account.as_ref().map_or(directives.is_sealed, |it| it.shape == SEALED_ACCOUNT_SHAPE);
+
+    let later_owner = |identity: &Keys| {
+        let owner = OwnerRecord::decode(&written_later(identity.owner())?.value).ok()?;
+        // Until there is a record, our identity's last release counts for any vote account, as in older versions.
+        (owner.other_account(keys).is_none() || recorded_at == 0 && identity == keys).then_some(owner)
+    };
+    let owner = identities().filter_map(later_owner).max_by_key(|owner| (owner.term, owner.moved_to.is_none()));
+    let term = owner.iter().map(|it| it.term).chain(account.map(|it| it.term)).fold(recorded_term, Term::max);
+    let owner = owner.filter(|owner| owner.term == term);
+    if term > recorded_term && !owner.as_ref().is_some_and(|owner| is_single_tool_claim(owner, recorded_term)) {
+        (directives.silence, directives.exit) = (None, None);
+    }
+    if let Some(owner) = owner {
+        let command = Command { by: owner.host.clone(), at: owner.claimed_at, id: owner.nonce.0 ^ term.0 };
+        let released_for = |cause| (release_cause(&owner) == Some(cause)).then(|| command.clone());
+        // A tool's release only repeats the silence that the record has.
+        directives.silence = directives.silence.or(released_for(ReleaseCause::Silence));
+        directives.exit = directives.exit.or(released_for(ReleaseCause::Exit));
+    }
+    (directives, term)
+}
+
+pub(crate) fn hold(entry: &KeyValue) -> HoldRecord {
+    HoldRecord::decode(&entry.value).unwrap_or_else(|_| HoldRecord::unreadable())
+}
+
+/// Returns whether `owner` is a tool, and made the only claim after `term`. Tools give their command as the host.
+fn is_single_tool_claim(owner: &OwnerRecord, term: Term) -> bool {
+    let skipped = if owner.host == RESCUE_HOST { TERMS_SKIPPED_BY_RESCUE } else { 0 };
+    owner.machine.is_none() && owner.host.starts_with("validator ") && owner.term.0 - term.0 == 1 + skipped
+}
+
+/// The number of terms that `pair rescue` skips in the versions without a directives record.
+const TERMS_SKIPPED_BY_RESCUE: u64 = 16;
+
+#[cfg(test)]
+mod tests {
+    use {super::*, ReleaseCause::*};
+
+    #[test]
+    fn a_release_without_a_known_cause_is_an_operators_decision() {
+        for cause in [Operator, Exit, Silence, Handover, Failback, Failure] {
+            let reason = "cause=failure; [silence] why";
+            assert_eq!(parse_label(&label(cause, reason)), (cause, reason));
+        }
+        for cause in [Exit, Silence, Handover] {
+            assert!(label(cause, "why").starts_with("cause=operator; why"), "0.2.0 and scripts read this text");
+        }
+        for text in ["", "asked to stop", "cause=later; why", "failure"] {
+            assert_eq!(parse_label(text), (Operator, text));
+        }
+    }
+
+    #[test]
+    fn a_known_cause_wins_over_the_text_and_an_unknown_one_is_ignored() {
+        for (fields, expected) in [
+            ("", (Exit, Failback)),
+            (r#","release_cause":"silence","handover_cause":"failure""#, (Silence, Failure)),
+            (r#","release_cause":"later","handover_cause":{"later":1}"#, (Exit, Failback)),
+        ] {
+            let text = format!(
+                r#"{{"term":1,"instance":"{:032}","host":"a","version":"1","standby_identity":"","slot_at_claim":0,
+                "preference":"primary","released":true,"ended":"cause=operator; x [exit]","handover":"restart"{fields}}}"#,
+                0
+            );
+            let owner = OwnerRecord::decode(text.as_bytes()).unwrap();
+            assert_eq!(release_cause(&owner).zip(handover_cause(&owner)), Some(expected));
+        }
+        assert_eq!([OWNER_UNHEALTHY, "set-identity"].map(request_cause), [Failure, Handover]);
+    }
+}
