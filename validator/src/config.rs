@@ -75,6 +75,7 @@ fn read_with_keys(
         require_tower: args.require_tower,
         adopt_chain_tower: args.adopt_chain_tower,
         is_history_optional: args.do_not_require_vote_history,
+        exit_timeout: args.failover_after_exit.map(Duration::from_secs),
         intent_deadline: Duration::from_millis(args.intent_deadline),
         write_timeout: Duration::from_millis(args.etcd_write_timeout),
     };

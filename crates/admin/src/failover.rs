@@ -11,15 +11,18 @@ use {
     },
     jsonrpsee::{RpcModule, core::RegisterMethodError, types::ErrorObjectOwned},
     std::{sync::Arc, time::Duration},
+    tandem_coordination::{
+        hints::{FilesRecord, HoldRecord},
+        recovery::Recovery,
+    },
     tandem_env::exit::{Failure, Status},
     tandem_failover::inputs::RecoveryOverride,
     tandem_fence::{
-        hints::{FilesRecord, HoldRecord},
         keys,
         kv::{Kv, Op, Txn},
         records::Record,
     },
-    tandem_role::{config::CHAIN_TOWER_HOLD_SLOTS, machine::Recovery},
+    tandem_role::config::CHAIN_TOWER_HOLD_SLOTS,
     tandem_types::Pubkey,
     tokio::{sync::oneshot, task::spawn_blocking},
 };
@@ -49,6 +52,10 @@ pub(super) fn register(module: &mut RpcModule<AdminContext>) -> Result<(), Regis
             None => inspector.hold(),
         })
         .await
+    })?;
+    module.register_async_method("tandemFailoverResetDirectives", |params, context, _| async move {
+        let force = params.sequence().optional_next::<bool>()?.unwrap_or(false);
+        with_inspector::<bool>(&context, move |inspector| inspector.reset_directives(force)).await
     })?;
     module.register_async_method("tandemFailoverRehearse", |params, context, _| async move {
         let rounds: u32 = params.sequence().next()?;

@@ -12,10 +12,9 @@ use {
     machine_report::MachineReport,
     machines::{Machines, NAMESAKE, is_stepping_down},
     std::{collections::VecDeque, time::Duration},
-    tandem_fence::{
+    tandem_coordination::{
+        activity::PairActivity,
         hints::{PresenceRecord, SharedHealth},
-        protocol::PairActivity,
-        records::OwnerRecord,
     },
     tandem_monitor::vote_log::VoteLog,
     tandem_status::{
@@ -186,11 +185,13 @@ impl HealthWatch {
             owner: self.bridge_handover(owner, now),
             chain,
             votes,
+            omitting_leaders: seen.votes.omitting_leaders().iter().map(ToString::to_string).collect(),
             has_stake: seen.has_stake,
             admission: node.standing.clone(),
             leader_slots: self.leader_slots.iter().filter(counted).copied().collect(),
             next_leader_slot: node.next_leader_slot,
-            hold: Problem::find(&node.problems, &[ProblemKind::FailoverHeld]).cloned(),
+            hold: Problem::find(&node.problems, &[ProblemKind::DirectivesUnreadable, ProblemKind::FailoverHeld])
+                .cloned(),
             stranded: Problem::find(&node.problems, &[ProblemKind::CannotCatchUp, ProblemKind::WrongShredVersion])
                 .cloned(),
             duplicate: node.twin.as_ref().map(|twin| twin.reason.clone()),

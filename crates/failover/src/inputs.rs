@@ -6,15 +6,20 @@ use {
         upcoming::UpcomingSlots,
         voter::VoteRequestId,
     },
+    tandem_coordination::{
+        activity::PairActivity,
+        hints::{HeartbeatRecord, HoldRecord},
+    },
     tandem_fence::{
-        hints::{HeartbeatRecord, HoldRecord, ReleaseCause},
+        history::ProposedVote,
         kv::Revision,
-        protocol::{ClaimOptions, PairActivity},
-        records::OwnerRecord,
+        proofs::LeaderSlotClaim,
+        records::{OwnerRecord, ReleaseCause},
+        tower::decision::Tower,
     },
     tandem_identity::Permit,
-    tandem_role::event::ReadId,
-    tandem_tower_storage::{LeaderSlotClaim, ProposedVote, RecoverError, StoreError, Tower},
+    tandem_role::event::{ClaimOrder, ReadId},
+    tandem_tower_storage::{RecoverError, StoreError},
     tandem_types::{BlockKey, InstanceId, MonoTime, Pubkey, Slot, Term},
     tandem_vote::Decision,
 };
@@ -61,25 +66,24 @@ pub enum StoreCommand {
         read: ReadId,
     },
     WriteIntent {
-        owner_revision: Revision,
-        term_seen: Term,
-        from: String,
+        claim: ClaimOrder,
         deadline_ms: u64,
-        reason: String,
     },
     Claim {
-        owner_revision: Revision,
-        term_seen: Term,
-        previous_host: Option<String>,
-        reason: String,
+        claim: ClaimOrder,
         slot: Slot,
-        options: ClaimOptions,
+    },
+    /// Records an operator's silence although this process does not own the identity.
+    Silence {
+        claim: ClaimOrder,
+        slot: Slot,
     },
     /// Sets the on-chain tower that votes are checked against while the vote store has no tower.
     AdoptChainTower {
         tower: Tower,
     },
     Release {
+        cause: ReleaseCause,
         reason: String,
     },
     /// Applies an operator's `failover recover` to the vote store.

@@ -4,6 +4,7 @@
 mod auto;
 mod io;
 mod keys;
+mod plan;
 
 use {
     crate::{
@@ -15,14 +16,18 @@ use {
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
+    tandem_coordination::facts::SEALED,
     tandem_env::exit::Failure,
+    tandem_fence::records::ReleaseCause,
     tandem_identity::{HeldKey, Keyring},
-    tandem_monitor::vote_log::{BlockSample, VoteLog},
+    tandem_monitor::{
+        chain::ChainStatus,
+        owner::Monitor,
+        vote_log::{BlockSample, VoteLog},
+    },
     tandem_role::{
-        event::{
-            ChainStatus, Effect, Event, HandoverReport, NodeIdentity, RequestId, RoleRefusal, SetIdentity, TowerSource,
-        },
-        machine::{Machine, SEALED},
+        event::{Effect, Event, HandoverReport, NodeIdentity, RequestId, RoleRefusal, SetIdentity, TowerSource},
+        machine::Machine,
     },
     tandem_tower_storage::Claim,
     tandem_types::{BlockKey, Keypair, MonoTime, Pubkey, Signer, Slot, Term},
@@ -32,6 +37,7 @@ use {
 pub use {
     auto::{AutoSetup, Fitness, PromotionOutlook},
     io::{RoleCounter, RoleIo},
+    plan::{Plan, PlanStep},
 };
 
 /// The flags of `set-identity`.
@@ -142,6 +148,9 @@ impl RoleDriver {
 
     /// Records whether a confirmed block contains a vote from this validator's vote account.
     pub fn note_block(&mut self, block: BlockSample) {
+        if self.auto.monitor.as_mut().is_some_and(|monitor| !monitor.note_block(&block)) && !block.has_vote {
+            self.votes.note_outage();
+        }
         self.votes.note(block);
     }
 
@@ -194,10 +203,11 @@ impl RoleDriver {
         let identity = keypair.pubkey();
         let candidate = io.candidate(Some(&keypair));
         self.unanswered.insert(request);
+        self.standby_keys.insert(request, keypair);
         let IdentityFlags { require_tower, may_adopt } = flags;
         let asked = SetIdentity { request, identity, require_tower, may_adopt, candidate };
         self.event(now, Event::SetIdentity(asked), io)?;
-        self.keep_key(request, keypair);
+        self.keep_key(request, identity);
         Ok(())
     }
 
@@ -207,9 +217,8 @@ impl RoleDriver {
             // A vote for a block that came late is recorded after those that skip the rest of its window.
             self.last_vote = self.last_vote.max(Some(*slot));
         }
-        if let (Event::StoreRead { .. }, Some(identity)) = (&event, self.machine.identity()) {
-            self.machine.set_has_identity_key(self.keyring.knows_identity(&identity));
-        }
+        // The recovered store may be at an earlier term than the one that the monitor has seen.
+        self.auto.monitor.take_if(|_| matches!(event, Event::StoreRecovered { .. }));
         self.machine.handle(now, event, &mut self.effects);
         self.report_quarantine(io);
         self.report_objection();
@@ -267,18 +276,19 @@ impl RoleDriver {
                 io.store(StoreCommand::Open { identity })?;
             }
             Effect::ReadStore { read } => io.store(StoreCommand::Read { read })?,
-            Effect::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason } => {
+            Effect::WriteIntent { claim, deadline_ms } => {
                 io.phase("read");
-                io.store(StoreCommand::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason })?;
+                io.store(StoreCommand::WriteIntent { claim, deadline_ms })?;
             }
-            Effect::Claim { owner_revision, term_seen, previous_host, reason, options } => {
+            Effect::WriteSilence(claim) => io.store(StoreCommand::Silence { claim, slot: io.tip() })?,
+            Effect::Promotion => self.report_promotion(now, io),
+            Effect::Claim(claim) => {
                 io.phase("intent");
                 // Without `set-identity`, the identity's key is one of the authorized voters.
                 if let Some(identity) = self.machine.identity() {
                     self.keyring.select_identity(&identity);
                 }
-                let slot = io.tip();
-                io.store(StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot, options })?;
+                io.store(StoreCommand::Claim { claim, slot: io.tip() })?;
             }
             Effect::Adopt { term, source, outlives } => {
                 io.phase("claim");
@@ -293,9 +303,13 @@ impl RoleDriver {
             Effect::Lock => {
                 self.keyring.lock();
             }
-            Effect::Release { term: _, reason } => {
-                self.auto.note_release(&reason);
-                io.store(StoreCommand::Release { reason })?;
+            Effect::Release { term: _, cause, reason } => {
+                self.auto
+                    .monitor
+                    .iter_mut()
+                    .filter(|_| cause != ReleaseCause::Failure)
+                    .for_each(Monitor::note_handback);
+                io.store(StoreCommand::Release { cause, reason })?;
             }
             Effect::SwitchNodeIdentity(to) => {
                 io.phase("adopt");

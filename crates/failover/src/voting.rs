@@ -11,7 +11,7 @@
 
 mod claims;
 mod io;
-mod latency;
+
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -26,13 +26,13 @@ use {
         voter::{VoteRequestId, VoterInput},
     },
     claims::Claims,
-    latency::StoreLatency,
     queue::{NextRequest, Queue, QueuedTowerVote, QueuedVotes, Write},
     std::time::Duration,
     tandem_env::exit::Failure,
+    tandem_fence::{error::RecordError, owned_term::votes::RecordedBatch},
     tandem_identity::{HashedVotes, Permit, VoteKeys},
+    tandem_monitor::latency::StoreLatency,
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{RecordError, RecordedBatch},
     tandem_types::{MonoTime, Pubkey, Slot},
 };
 
@@ -178,7 +178,12 @@ impl<P: VotingIo> VotingDriver<P> {
                 self.permit = Some(permit);
                 return Ok(());
             }
-            Task::Command(StoreCommand::Release { .. } | StoreCommand::Open { .. } | StoreCommand::Claim { .. }) => {
+            Task::Command(
+                StoreCommand::Release { .. }
+                | StoreCommand::Open { .. }
+                | StoreCommand::Claim { .. }
+                | StoreCommand::Silence { .. },
+            ) => {
                 self.stop_signing();
             }
             Task::Command(_) | Task::OpenHistory { .. } | Task::Write { .. } | Task::TowerVote(_) => {}
@@ -203,7 +208,7 @@ impl<P: VotingIo> VotingDriver<P> {
                 match batch {
                     Ok(RecordedBatch { claims, votes: proof }) => {
                         assert_eq!(votes.len(), proof.len(), "each vote request has one result");
-                        self.latency.add(now.since(submitted_at));
+                        self.latency.note(now.since(submitted_at));
                         // Claims go first: a leader slot has a deadline of milliseconds, a vote one of eight slots.
                         self.claims.add(claims);
                         self.answer_claims(&slots)?;
@@ -220,7 +225,7 @@ impl<P: VotingIo> VotingDriver<P> {
             }
             (PendingRequest::TowerVote { id, slot, timing }, StoreResult::TowerVote(proof)) => match proof {
                 Ok(proof) => {
-                    self.latency.add(now.since(submitted_at));
+                    self.latency.note(now.since(submitted_at));
                     self.release_tower_vote(proof, slot, timing)?;
                     self.io.send_to_voter(VoterInput::Answered { id, recorded: true })
                 }

@@ -14,13 +14,11 @@ use {
     },
     heartbeat_timer::HeartbeatTimer,
     std::{collections::VecDeque, time::Duration},
+    tandem_coordination::{activity::PairActivity, hints::HeartbeatRecord, legacy},
     tandem_fence::{
-        hints::{HeartbeatRecord, ReleaseCause},
         kv::Revision,
-        protocol::PairActivity,
-        records::OwnerRecord,
+        records::{OwnerRecord, ReleaseCause},
     },
-    tandem_role::event::ChainStatus,
     tandem_types::{InstanceId, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot, Term},
 };
 
@@ -200,14 +198,13 @@ impl Monitor {
         }
     }
 
-    /// Notes a confirmed block, unless its reward says nothing about the owner.
-    pub fn note_block(&mut self, block: &BlockSample) {
-        let is_fair = |owner: &Owner| block.slot > owner.compared_after + FIRST_VOTE_SLOTS && block.can_count;
-        if let (Some(is_rewarded), false) = (block.is_rewarded, block.is_own)
-            && self.owner.as_ref().is_some_and(is_fair)
-        {
+    /// Notes a confirmed block. Returns false if its votes say nothing about the owner, as just after a takeover.
+    pub fn note_block(&mut self, block: &BlockSample) -> bool {
+        let is_fair = self.owner.as_ref().is_some_and(|owner| block.slot > owner.compared_after + FIRST_VOTE_SLOTS);
+        if let Some(is_rewarded) = block.is_rewarded.filter(|_| is_fair && block.can_count && !block.is_own) {
             self.rewards.note(block.leader, is_rewarded);
         }
+        is_fair
     }
 
     /// Takes in the chain and the latency of the store, and judges the owner's condition. It must be called often.
@@ -289,7 +286,7 @@ impl Monitor {
     /// Describes what the owner has done to be replaced.
     pub fn evidence(&self) -> String {
         let Some(owner) = &self.owner else { return String::new() };
-        match (owner.condition.0, owner.release) {
+        let what = match (owner.condition.0, owner.release) {
             (Condition::Dead, _) => format!(
                 "is taken for dead (it has written nothing for {} ms in which the store answered{})",
                 self.timer.counted().as_millis(),
@@ -302,7 +299,8 @@ impl Monitor {
             (_, Some(ReleaseCause::Failure)) => "gave up the identity without an operator's decision".to_owned(),
             (_, Some(ReleaseCause::Exit)) => "has exited, and is not back after --failover-after-exit".to_owned(),
             _ => "released the identity for a machine that has not claimed it".to_owned(),
-        }
+        };
+        format!("the owner of term {} {what}", owner.record.term)
     }
 
     /// Notes that this node promotes itself. Only the first attempt against an owner counts against the budget.

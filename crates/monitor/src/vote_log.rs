@@ -61,7 +61,7 @@ pub struct VoteLog {
     other_leader_slot: Option<Slot>,
     /// The slot of the newest block in which no vote of the account could count.
     uncounted_slot: Slot,
-    /// The number of latest blocks in a row without a vote.
+    /// The number of latest blocks in a row without a vote, or at least `OUTAGE_BLOCKS` in a known outage.
     gap: usize,
     /// The blocks of about the last ten minutes, and those of them without a vote. Outages are left out.
     usual: (usize, usize),
@@ -94,9 +94,15 @@ impl VoteLog {
             self.gap += 1;
             return;
         }
-        let gap = Some(std::mem::take(&mut self.gap)).filter(|gap| *gap < OUTAGE_BLOCKS).unwrap_or(0);
+        let gap =
+            Some(std::mem::take(&mut self.gap)).filter(|gap| *gap < OUTAGE_BLOCKS && self.usual.0 > 0).unwrap_or(0);
         let (blocks, missing) = (self.usual.0 + gap + 1, self.usual.1 + gap);
         self.usual = if blocks < USUAL_BLOCKS_MAX { (blocks, missing) } else { (blocks / 2, missing / 2) };
+    }
+
+    /// Notes that the votes that are missing now were never cast, so they say nothing about the leaders.
+    pub fn note_outage(&mut self) {
+        self.gap = OUTAGE_BLOCKS;
     }
 
     fn note_omission(&mut self, block: &BlockSample) {

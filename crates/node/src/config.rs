@@ -184,6 +184,8 @@ pub struct FailoverConfig {
     /// history (`--do-not-require-vote-history`).
     pub is_history_optional: bool,
     pub intent_deadline: Duration,
+    /// The value of `--failover-after-exit`.
+    pub exit_timeout: Option<Duration>,
     /// How long a write to the vote store is retried before the node treats the store as unreachable.
     pub write_timeout: Duration,
 }

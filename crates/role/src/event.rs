@@ -6,12 +6,14 @@ pub use crate::{
 };
 
 use {
-    tandem_coordination::facts::{ClaimFacts, StoreFacts},
+    tandem_coordination::{
+        directives::ClaimOptions,
+        facts::{ClaimFacts, StoreFacts},
+        intent::IntentRecord,
+    },
     tandem_fence::{
-        hints::ReleaseCause,
         kv::Revision,
-        protocol::ClaimOptions,
-        records::{IntentRecord, OwnerRecord},
+        records::{OwnerRecord, ReleaseCause},
     },
     tandem_monitor::{
         chain::{Candidate, ChainStatus},
@@ -86,7 +88,7 @@ pub enum Event {
     /// The store has recorded the release, with its cause.
     Released,
     /// The release was not recorded, because the store is away or another process has taken the identity.
-    ReleaseFailed { reason: String },
+    ReleaseFailed,
     /// Gossip shows the identity at another address with a later start. `alive` says that this is no stale record.
     SeenElsewhere { alive: bool },
     /// Another process has signed a vote of the vote account. `voter_stopped` is whether our voter stopped for that.

@@ -27,7 +27,7 @@ use {
     std::{collections::BTreeMap, time::Duration},
     step_down::{End, Loss, StepDown},
     tandem_coordination::{facts::StoreFacts, legacy},
-    tandem_fence::{hints::ReleaseCause, protocol::describe_owner, records::OwnerRecord},
+    tandem_fence::records::{OwnerRecord, ReleaseCause, describe_owner},
     tandem_monitor::{
         chain::{Candidate, ChainStatus},
         observation::Observation,
@@ -232,7 +232,7 @@ impl Machine {
             Event::RecordTimeout { reason } => self.stop_at_once(Loss::StoreLost, &reason),
             Event::LeaderSlotDone => self.production_halted(),
             Event::VotesSettled { last_claimed } => self.votes_settled(last_claimed),
-            Event::Released | Event::ReleaseFailed { .. } => self.released(event == Event::Released),
+            Event::Released | Event::ReleaseFailed => self.released(event == Event::Released),
             Event::SeenElsewhere { alive } => self.seen_in_gossip(alive),
             Event::VoteElsewhere { slot, voter_stopped } => self.foreign_vote(slot, voter_stopped),
             Event::Shutdown => self.exit(ReleaseCause::Exit, ExitStatus::Done, "asked to stop"),

@@ -11,7 +11,7 @@ use {
     crate::config::{Config, ConfiguredRole, Failback, OnRestart},
     std::time::Duration,
     tandem_coordination::directives::Directives,
-    tandem_fence::{hints::ReleaseCause, records::Preference},
+    tandem_fence::records::{Preference, ReleaseCause},
     tandem_monitor::observation::{Condition, Observation, OwnerEvidence},
 };
 
@@ -107,7 +107,11 @@ pub enum Wait {
 
 /// Returns what this machine should do. The last owner goes first, then a primary that starts, then any standby.
 pub fn decide(situation: &Situation<'_>) -> Decision {
-    use {Decision::Claim, Interruption::*, ReleaseCause::*};
+    use {
+        Decision::Claim,
+        Interruption::*,
+        ReleaseCause::{Failure, Operator},
+    };
     let Situation { config, owner, release, is_starting, observed, .. } = *situation;
     let Some(directives) = situation.directives else { return Decision::Wait(Wait::Unreadable) };
     let is_asked =

@@ -4,16 +4,19 @@ use {
     crate::{
         alpenglow::VoteOracle,
         event::NodeEvent,
-        keys::{self, next_identity},
+        keys::{
+            next_identity, {self},
+        },
         time::{SECOND, Time},
         world::World,
     },
-    tandem_fence::kv::{KvError, TxnReply},
-    tandem_role::event::{
-        ChainStatus, HandoverReport, OwnerHeartbeat, RefusalKind, RequestId, RoleRefusal, RoleState, StoreFacts,
-        TowerSource,
+    tandem_coordination::facts::StoreFacts,
+    tandem_fence::{
+        kv::{KvError, TxnReply},
+        tower::StoredTower,
     },
-    tandem_tower_storage::StoredTower,
+    tandem_monitor::chain::{ChainStatus, OwnerHeartbeat},
+    tandem_role::event::{HandoverReport, RefusalKind, RequestId, RoleRefusal, RoleState, TowerSource},
     tandem_types::{BlockKey, Slot, Term},
 };
 
@@ -63,7 +66,11 @@ impl World {
         let owner = self.oracle.owner();
         let Some(process) = self.process(node) else { return };
         let claims = std::mem::take(&mut process.seen.claim_out) && owner == Some(process.instance);
-        if claims && outcome.as_ref().is_err_and(|refused| refused.kind == RefusalKind::StoreUnavailable) {
+        if claims
+            && outcome
+                .as_ref()
+                .is_err_and(|it| it.kind == RefusalKind::StoreUnavailable && it.remedy.contains("nothing was"))
+        {
             self.oracle.violate("order", format!("node {node} says that nothing was claimed, and the store names it"));
             return;
         }
@@ -137,7 +144,7 @@ impl World {
     pub fn check_claim(&mut self, node: usize) {
         let Some(process) = self.hosts[node].process.as_ref() else { return };
         let status = process.role.chain_status();
-        let near = process.role.machine().caught_up_slots_max();
+        let near = process.role.machine().config.caught_up_slots_max;
         let is_behind = !is_near(&status, near) || !is_final(&status);
         // The owner's fresh heartbeat may show that it follows the cluster better than this node does.
         let knows_better =
@@ -205,8 +212,9 @@ impl World {
             return;
         };
         let known_vote = machine.recovery().newest_vote();
-        let plan = machine.plan(&identity, &process.view.candidate(&self.chain, None), &nothing_wrong(), known_vote);
-        if plan.refused.iter().any(|(kind, ..)| *kind == RefusalKind::Quarantined) {
+        let plan =
+            process.role.plan(&identity, &process.view.candidate(&self.chain, None), &nothing_wrong(), known_vote);
+        if plan.refused.iter().any(|refusal| refusal.kind == RefusalKind::Quarantined) {
             process.seen.silent_since = None;
         } else if now - *process.seen.silent_since.get_or_insert(now) > REPORT_AFTER {
             let what = format!("node {node} does not believe its store, and its plan does not say so: {plan:?}");
@@ -382,7 +390,9 @@ fn nothing_wrong() -> StoreFacts {
         beat: 0,
         accepted: false,
         is_sealed: false,
-        file: tandem_role::event::FileFacts::Nothing,
+        directives: Ok(Default::default()),
+        directives_revision: 0,
+        file: tandem_coordination::facts::FileFacts::Nothing,
     }
 }
 

@@ -3,7 +3,9 @@
 use {
     crate::{
         event::{Event, Job, NodeEvent},
-        fiber::{self, FiberOutput},
+        fiber::{
+            FiberOutput, {self},
+        },
         messages::FiberInput,
         node::Membership,
         time::{MS, SECOND},
@@ -11,11 +13,8 @@ use {
         world::World,
     },
     tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
-    tandem_fence::{
-        kv::{Op, Txn},
-        memory::MemoryKv,
-    },
-    tandem_tower_storage::{StoreSnapshot, copy_for_rescue},
+    tandem_fence::kv::{Op, Txn},
+    tandem_tower_storage::{MemoryKv, StoreSnapshot, copy_for_rescue},
     tandem_types::{Slot, UnixMillis},
 };
 
@@ -68,7 +67,7 @@ impl World {
     fn try_rescue(&mut self, first_tip: Option<Slot>) {
         let survivor = &self.hosts[SURVIVOR];
         let role = survivor.process.as_ref().filter(|_| survivor.stopped_until.is_none()).map(|process| &process.role);
-        let is_ready = role.is_some_and(|role| role.is_caught_up() && role.machine().term().is_none());
+        let is_ready = role.is_some_and(|role| role.machine().is_caught_up() && role.machine().term().is_none());
         let tip = role.map(|role| role.chain_status().tip).filter(|_| is_ready);
         match first_tip.zip(tip).filter(|(first, tip)| *tip >= first + WATCHED_SLOTS) {
             Some((_, tip)) => self.rescue(tip),

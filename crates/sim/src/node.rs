@@ -39,8 +39,6 @@ pub struct Spec {
     pub auto: Option<AutoConfig>,
     /// Whether the machine writes its machine id to etcd. Without one, it simulates a validator of release 0.2.0.
     pub has_machine_id: bool,
-    /// Whether the machine should take over from an owner that does not come back after `validator exit`.
-    pub limits_exit: bool,
     /// The drift of the machine's monotonic clock from true time, in parts per million.
     pub clock_ppm: i64,
 }

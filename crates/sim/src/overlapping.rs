@@ -17,10 +17,11 @@ use {
         world::World,
     },
     liveness::Progress,
-    tandem_fence::hints::HoldRecord,
+    tandem_coordination::hints::HoldRecord,
+    tandem_gossip::{WALLCLOCK_WINDOW_MS, next_wallclock},
     tandem_role::event::Event as RoleEvent,
     tandem_tower_storage::ClaimRequest,
-    tandem_types::{Term, UnixMillis},
+    tandem_types::Term,
 };
 
 /// The state of a simulation with overlapping faults.
@@ -142,8 +143,8 @@ impl World {
         let host = &mut self.hosts[node];
         let Some(process) = &mut host.process else { return };
         let (last, was_ignored) = process.contact_info;
-        let dated = wall(self.now, host.wall_skew_ms).max(UnixMillis(last.0 + 1));
-        let is_ignored = dated.0.abs_diff(wall(self.now, 0).0) > 15_000;
+        let dated = next_wallclock(wall(self.now, host.wall_skew_ms), Some(last));
+        let is_ignored = dated.0.abs_diff(wall(self.now, 0).0) > WALLCLOCK_WINDOW_MS;
         process.contact_info = (dated, is_ignored);
         host.cluster_cut = is_ignored || host.cluster_cut && !was_ignored;
     }

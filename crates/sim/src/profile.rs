@@ -206,7 +206,7 @@ impl Profile {
         let Self { faults, preempt, stale_reads, .. } = Self::draw(rng);
         let (limits_exit, starts_by_role) = (rng.permille(600), rng.permille(150));
         for spec in &mut pair.specs {
-            spec.limits_exit = limits_exit;
+            spec.config.exit_timeout = limits_exit.then_some(Duration::from_secs(8));
             spec.auto = spec.auto.take().or(is_calm.then(|| AutoConfig::of_priority(10)));
             spec.config.on_restart = if starts_by_role { OnRestart::ByRole } else { OnRestart::Resume };
             spec.config.chain_tower_hold_slots = LOSS_HOLD_SLOTS;
@@ -296,6 +296,8 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         on_restart: if auto { OnRestart::Resume } else { OnRestart::ByRole },
         on_identity_loss: loss(rng),
         on_store_loss: loss(rng),
+        is_self_restart: false,
+        exit_timeout: None,
         require_tower: false,
         adopt_chain_tower: true,
         store_is_exclusive: false,
@@ -316,7 +318,6 @@ fn spec(node: usize, auto: bool, two_primaries: bool, sticky: bool, rng: &mut Rn
         config,
         auto,
         has_machine_id: rng.permille(700),
-        limits_exit: false,
         // Safety must not depend on clocks, so some run up to a fifth fast or slow.
         clock_ppm: if rng.permille(300) { rng.between(0, 400_000) as i64 - 200_000 } else { 0 },
     }

@@ -20,17 +20,19 @@ use {
         AutoSetup, BackgroundRequest, Hint, RoleCounter, RoleDriver, RoleIo, VoterInput,
         inputs::{StoreCommand, VotingInput},
     },
-    tandem_fence::kv::WatchEvent,
+    tandem_fence::{
+        kv::WatchEvent,
+        tower::{StoredTower, decision::Tower},
+    },
     tandem_identity::Permit,
-    tandem_monitor::vote_log::BlockSample,
+    tandem_monitor::{
+        chain::{Candidate, ChainStatus, LeaderSchedule},
+        vote_log::BlockSample,
+    },
     tandem_role::{
         ExitStatus,
-        event::{
-            Candidate, ChainStatus, Event, HandoverReport, LeaderSchedule, RequestId, RoleRefusal, TowerSource,
-            Transition,
-        },
+        event::{Event, HandoverReport, RequestId, RoleRefusal, TowerSource, Transition},
     },
-    tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
     tandem_vote::AdoptedTower,
 };
@@ -105,8 +107,8 @@ impl RoleIo for SimIo<'_> {
 
     fn store(&mut self, command: StoreCommand) -> Result<(), Failure> {
         match &command {
-            StoreCommand::Claim { term_seen, .. } => self.output.push(Output::Claims(*term_seen)),
-            StoreCommand::WriteIntent { term_seen, .. } => self.output.push(Output::Asks(*term_seen)),
+            StoreCommand::Claim { claim, .. } => self.output.push(Output::Claims(claim.term_seen)),
+            StoreCommand::WriteIntent { claim, .. } => self.output.push(Output::Asks(claim.term_seen)),
             StoreCommand::AdoptChainTower { .. } => self.output.push(Output::Adopted(TowerSource::Chain)),
             _other => {}
         }
@@ -329,7 +331,18 @@ impl World {
         process.sampled = (slot, last_vote);
         let (is_own, is_alpenglow) = (self.profile.leads(slot), self.alpenglow.is_some());
         if let Some(has_vote) = has_vote {
-            process.role.note_block(BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow, can_count: true });
+            let leader = losses.map_or(slot / 4 % chain::OTHERS as u64, |losses| losses.leader(slot));
+            let (leader, is_rewarded) = ([leader as u8; 32].into(), is_alpenglow.then_some(has_vote));
+            process.role.note_block(BlockSample {
+                slot,
+                leader,
+                is_rewarded,
+                is_own,
+                has_vote,
+                last_vote,
+                is_alpenglow,
+                can_count: true,
+            });
         }
     }
 

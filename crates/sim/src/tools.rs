@@ -7,11 +7,11 @@ use {
         time::Duration,
     },
     tandem_fence::{
+        client::RetryClock,
         kv::{Kv, KvError, Txn, TxnReply},
-        memory::MemoryKv,
         records::Nonce,
     },
-    tandem_tower_storage::{RetryClock, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{MemoryKv, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId},
 };
 

@@ -6,14 +6,14 @@ use {
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
+    tandem_fence::tower::{StoredTower, decision::Tower},
     tandem_identity::Keyring,
     tandem_monitor::{
         catch_up,
         catch_up::{CatchUp, Start},
+        chain::{Candidate, ChainStatus, OwnerHeartbeat},
         cluster_tip_tracker::ClusterTipTracker,
     },
-    tandem_role::event::{Candidate, ChainStatus, OwnerHeartbeat},
-    tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
     tandem_vote::{AdoptedTower, LastVote, Lockout, TowerState, VoteTime},
 };

@@ -18,10 +18,10 @@ use {
         Durability, LastSeenStorage, MissedVote, OwnerInfo, StoreRequest, StoreSetup, StoreWorker, VoterInput,
         VotingDriver, VotingIo, VotingSetup, check_store_at_start, inputs::VotingInput,
     },
-    tandem_fence::{keys::Keys, records::Preference},
+    tandem_fence::{client::Limits, error::RecordError, keys::Keys, proofs::LeaderSlotClaim, records::Preference},
     tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::Event as RoleEvent,
-    tandem_tower_storage::{Claim, LastSeen, LeaderSlotClaim, Limits, RecordError, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{Claim, LastSeen, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, MonoTime, Pubkey, Slot},
 };
 
@@ -162,7 +162,7 @@ pub fn run_background(instance: InstanceId) {
         let FiberInput::BackgroundRequest(request, identity) = fiber::next_input() else { continue };
         let (_, keys) = match keys.take().filter(|(key_owner, _)| *key_owner == identity) {
             Some(same) => keys.insert(same),
-            None => keys.insert((identity, Keys::new(&Hash::default(), &identity))),
+            None => keys.insert((identity, Keys::new(&Hash::default(), &identity).for_account(&chain::vote_account()))),
         };
         if let Some(hint) = request.run(&mut SimKv { _lock: None }, keys, instance, fiber::wall_clock()) {
             fiber::send(FiberOutput::Role(RoleInput::Failover(hint)));

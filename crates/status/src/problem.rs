@@ -3,7 +3,7 @@
 
 use {
     serde::{Deserialize, Serialize},
-    tandem_fence::hints::PresenceRecord,
+    tandem_coordination::hints::PresenceRecord,
 };
 
 /// One lasting condition that an operator should fix.
@@ -87,11 +87,13 @@ pub enum ProblemKind {
     VotedBlocksMissing,
     /// The cluster has finalized a block that this validator version considers malformed.
     BlockRuleWaived,
+    /// The operator's directives in the vote store cannot be read, so no machine may claim the identity.
+    DirectivesUnreadable,
 }
 
 impl ProblemKind {
     /// All kinds of problem, so that the metrics can export one series for each.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -111,6 +113,7 @@ impl ProblemKind {
         Self::FeatureUnsupported,
         Self::VotedBlocksMissing,
         Self::BlockRuleWaived,
+        Self::DirectivesUnreadable,
     ];
 
     /// Returns the name used in JSON and as a metric label.
@@ -121,8 +124,9 @@ impl ProblemKind {
             Self::SmallSocketBuffers => "small_socket_buffers",
             Self::StoreSlow => "store_slow",
             Self::VotesNotLanding => "votes_not_landing",
-            Self::LeaderSlotsLost => tandem_fence::hints::LEADER_SLOTS_LOST,
+            Self::LeaderSlotsLost => tandem_coordination::hints::LEADER_SLOTS_LOST,
             Self::FailoverHeld => "failover_held",
+            Self::DirectivesUnreadable => "directives_unreadable",
             Self::PromotionBudgetSpent => "promotion_budget_spent",
             Self::BlockEngineDisconnected => "block_engine_disconnected",
             Self::BamDisconnected => "bam_disconnected",

@@ -182,6 +182,11 @@ pub struct RunArgs {
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=10), help_heading = FAILOVER)]
     pub failover_priority: u8,
 
+    /// With --failover auto, this standby takes over if the owner is not back this long after `validator exit`.
+    /// Without this flag it waits for ever. To stop all votes, use `set-identity` with an unstaked key
+    #[arg(long, value_name = "SECONDS", help_heading = FAILOVER)]
+    pub failover_after_exit: Option<u64>,
+
     /// What to do when another machine takes the identity: exit with status 7, or keep running as a standby
     #[arg(long, value_enum, default_value = "exit", help_heading = FAILOVER)]
     pub on_identity_loss: OnLoss,

@@ -5,14 +5,22 @@ use {
     super::{RoleCounter, RoleDriver, RoleIo},
     crate::{background_request::BackgroundRequest, inputs::FailoverInput},
     std::{fmt::Display, time::Duration},
-    tandem_env::exit::Failure,
-    tandem_fence::{
-        hints::{HoldRecord, PresenceRecord, ReleaseCause, SharedHealth},
-        protocol::PairActivity,
+    tandem_coordination::{
+        activity::PairActivity,
+        directives::Directives,
+        hints::{HoldRecord, PresenceRecord, SharedHealth},
     },
-    tandem_monitor::owner::{AutoConfig, HEARTBEAT_EVERY, Monitor, Observation, StoreLatency},
+    tandem_env::exit::Failure,
+    tandem_monitor::{
+        chain::{Candidate, OwnerHeartbeat},
+        latency::StoreLatency,
+        observation::Observation,
+        owner::{AutoConfig, HEARTBEAT_EVERY, Monitor},
+        presence::PresenceAges,
+        rewards::RewardComparison,
+    },
     tandem_role::{
-        event::{Candidate, Event, OwnerHeartbeat, RoleState},
+        event::{Event, RoleState},
         policy::{Decision, Wait},
     },
     tandem_tower_storage::HeartbeatStatus,
@@ -64,7 +72,9 @@ pub struct Fitness {
 #[derive(Default)]
 pub(super) struct AutoFailover {
     setup: Option<AutoSetup>,
-    monitor: Option<Monitor>,
+    /// The monitor of the identity's owner, which runs whenever there is a `setup`.
+    pub monitor: Option<Monitor>,
+    presence_ages: PresenceAges,
     hold: Option<HoldRecord>,
     /// The time at which `hold` (the `failover hold` setting) was read, so that an older read cannot overwrite it.
     hold_at: MonoTime,
@@ -100,30 +110,23 @@ impl AutoFailover {
         Self { setup, ..Self::default() }
     }
 
-    /// Tells automatic failover that this node gave up the identity on purpose, unless `reason` names a failure.
-    pub(super) fn note_release(&mut self, reason: &str) {
-        if ReleaseCause::parse(reason) != ReleaseCause::Failure {
-            self.notify_monitor(Monitor::note_handback);
-        }
+    /// Returns the delay of this machine's priority, or `None` without `--failover auto`.
+    fn turn(&self) -> Option<Duration> {
+        Some(self.setup.as_ref()?.config.as_ref()?.turn)
     }
 
-    /// Passes an observation to the monitor of the identity's owner, which exists only with `--failover auto`.
-    fn notify_monitor(&mut self, note: impl FnOnce(&mut Monitor)) {
-        if let Some(monitor) = &mut self.monitor {
-            note(monitor);
-        }
-    }
-
-    fn note_pulse(&mut self, asked: MonoTime, pulse: &PairActivity) {
+    /// Keeps a read of the store. The other machines' tips are compared with `tip`.
+    fn note_pulse(&mut self, asked: MonoTime, tip: Slot, mut pulse: PairActivity) {
         if asked >= self.hold_at {
-            (self.hold, self.hold_at) = (pulse.hold.as_ref().map(|hold| hold.value.clone()), asked);
+            (self.hold, self.hold_at) = (pulse.directives.as_ref().ok().and_then(|it| it.hold.clone()), asked);
         }
         let host = self.setup.as_ref().map(|setup| &setup.host);
         let others = pulse.machines.iter().filter(|machine| Some(&machine.host) != host);
         let slowest = others.map(|machine| machine.store_latency_ms).max().unwrap_or(0);
         self.others_latency = Duration::from_millis(slowest).min(StoreLatency::MAX);
         if self.pulse.as_ref().is_none_or(|(newest, _)| asked >= *newest) {
-            self.pulse = Some((asked, pulse.clone()));
+            self.presence_ages.correct(asked, tip, &mut pulse.machines);
+            self.pulse = Some((asked, pulse));
         }
     }
 }
@@ -150,39 +153,44 @@ impl RoleDriver {
         self.auto.hold.as_ref().filter(|hold| hold.holds(now))
     }
 
+    /// Returns the operator's directives in the latest read of a shared vote store, or why they are unreadable.
+    pub fn directives(&self) -> Option<&Result<Directives, String>> {
+        self.pulse().map(|(_, pulse)| &pulse.directives)
+    }
+
+    /// Returns the comparison of the machines' rewards, which exists with a shared vote store.
+    pub fn rewards(&self) -> Option<&RewardComparison> {
+        self.auto.monitor.as_ref().map(|monitor| &monitor.rewards)
+    }
+
     /// Returns whether the hourly limit on automatic failovers keeps this standby from taking the identity over.
-    pub fn is_held_back_by_budget(&self, now: MonoTime, wall: UnixMillis) -> bool {
-        self.machine.is_standing_by()
-            && self.decide(now, self.hold(wall).is_some()).0 == Decision::Wait(Wait::BudgetSpent)
+    pub fn is_held_back_by_budget(&self) -> bool {
+        self.machine.is_standing_by() && self.machine.decide() == Decision::Wait(Wait::BudgetSpent)
     }
 
     /// Handles an observation from the vote store's watch or from a background request.
     pub fn hint(&mut self, now: MonoTime, input: FailoverInput, io: &mut impl RoleIo) -> Result<(), Failure> {
+        let tip = if self.machine.is_caught_up() { self.chain.tip } else { 0 };
+        let Some(monitor) = &mut self.auto.monitor else { return Ok(()) };
         match input {
-            FailoverInput::OwnerWrite(revision) => {
-                self.auto.notify_monitor(|monitor| monitor.note_write(now, revision))
-            }
+            FailoverInput::OwnerWrite(revision) => monitor.note_write(now, revision),
             FailoverInput::Heartbeat(beat) => {
                 self.auto.beat =
                     Some((now, OwnerHeartbeat { term: beat.term, tip: beat.tip, finalizes: beat.finalizes }));
-                self.auto.notify_monitor(|monitor| monitor.note_heartbeat(&beat));
+                monitor.note_heartbeat(&beat);
             }
-            FailoverInput::Owner { record, revision } => {
-                self.auto.notify_monitor(|it| it.note_owner(now, &record, revision))
-            }
-            FailoverInput::Released { term, cause } => {
-                self.auto.notify_monitor(|monitor| monitor.note_release(term, cause))
-            }
-            FailoverInput::Link { peer, is_up } => self.auto.notify_monitor(|monitor| monitor.note_link(peer, is_up)),
+            FailoverInput::Owner { record, revision } => monitor.note_owner(now, &record, revision),
+            FailoverInput::Released { term, cause } => monitor.note_release(term, cause),
+            FailoverInput::Link { peer, is_up } => monitor.note_link(peer, is_up),
             FailoverInput::Hold(hold) => (self.auto.hold, self.auto.hold_at) = (Some(*hold), now),
             FailoverInput::Written { asked } => self.auto.own_latency.note(now.since(asked)),
             FailoverInput::Polled { asked, pulse } => {
-                self.auto.note_pulse(asked, &pulse);
-                self.auto.notify_monitor(|monitor| monitor.note_read(now, &pulse));
+                monitor.note_read(now, &pulse);
+                self.auto.note_pulse(asked, tip, *pulse);
             }
             FailoverInput::Probed { asked, pulse } => {
-                pulse.iter().for_each(|pulse| self.auto.note_pulse(asked, pulse));
-                self.auto.notify_monitor(|monitor| monitor.note_probe(asked, now, pulse.as_deref()));
+                monitor.note_probe(asked, now, pulse.as_deref());
+                pulse.into_iter().for_each(|pulse| self.auto.note_pulse(asked, tip, *pulse));
             }
             // A refused heartbeat of an earlier term proves nothing about the current one.
             FailoverInput::HeartbeatFenced { term, by, successor } if self.machine.term() == Some(term) => {
@@ -196,29 +204,37 @@ impl RoleDriver {
         Ok(())
     }
 
-    /// Makes the due vote store calls of automatic failover, such as heartbeats, and takes over the identity if the
-    /// voting machine has failed. It must be called often, and at `next_deadline`.
+    /// Makes the due background calls to the vote store, such as heartbeats, and gives the role machine the monitor's
+    /// evidence. It must be called often, and at `next_deadline`.
     pub fn poll_failover(&mut self, now: MonoTime, io: &mut impl RoleIo) -> Result<(), Failure> {
-        let Some(setup) = &self.auto.setup else { return Ok(()) };
-        let config = setup.config.clone();
-        self.auto.latency = self.auto.own_latency.usual().max(self.auto.others_latency);
-        self.machine.set_store_latency(self.auto.latency);
-        self.beat(now, self.chain.tip, io);
-        self.announce_presence(now, io);
-        let Some(config) = config else { return Ok(()) };
-        let monitor = self.auto.monitor.get_or_insert_with(|| Monitor::new(config, now));
-        monitor.update(now, &self.chain, &self.votes, self.auto.latency);
-        if !self.machine.is_standing_by() {
-            return Ok(());
+        if self.auto.setup.is_some() {
+            self.auto.latency = self.auto.own_latency.usual().max(self.auto.others_latency);
+            self.beat(now, self.chain.tip, io);
+            self.watch_owner(now, io);
+            self.announce_presence(now, io);
         }
-        if let Some(term) = monitor.probe_due(now) {
+        let observation = Observation {
+            owner: self.auto.monitor.as_ref().and_then(|monitor| monitor.observe(now)),
+            latency: self.auto.latency,
+            wall_clock: io.wall_clock(),
+            turn: self.auto.turn(),
+            lacks_identity_key: self.machine.identity().is_some_and(|it| !self.keyring.knows_identity(&it)),
+            is_unfit: self.auto.fitness.is_unfit,
+        };
+        self.event(now, Event::Observed(observation), io)
+    }
+
+    fn watch_owner(&mut self, now: MonoTime, io: &mut impl RoleIo) {
+        let turn = self.auto.turn().unwrap_or_default();
+        let monitor = self.auto.monitor.get_or_insert_with(|| Monitor::new(self.machine.instance, turn, now));
+        monitor.update(now, &self.chain, &self.votes, self.auto.latency);
+        if let Some(term) = self.machine.watches_owner().then(|| monitor.probe_due(now)).flatten() {
             let deadline = self.auto.own_latency.call_deadline() + ELECTION_MAX;
             let presence = Box::new(self.presence(now, io));
             if !io.request(BackgroundRequest::Probe { asked: now, deadline, presence, term }) {
-                self.auto.notify_monitor(|monitor| monitor.note_probe(now, now, None));
+                self.auto.monitor.iter_mut().for_each(|monitor| monitor.note_probe(now, now, None));
             }
         }
-        self.promote_if_due(now, io)
     }
 
     fn announce_presence(&mut self, now: MonoTime, io: &mut impl RoleIo) {
@@ -235,27 +251,12 @@ impl RoleDriver {
         }
     }
 
-    /// Returns whether automatic failover should take the identity over now, and the observation behind that.
-    fn decide(&self, now: MonoTime, is_held: bool) -> (Decision, Option<Observation>) {
-        let seen = self.auto.monitor.as_ref().and_then(|it| it.observe(now, is_held, self.auto.fitness.is_unfit));
-        let Some((record, observed)) = seen else { return (Decision::Wait(Wait::NoOwner), None) };
-        (self.machine.decide(now, Some(record), Some(observed)), Some(observed))
-    }
-
-    fn promote_if_due(&mut self, now: MonoTime, io: &mut impl RoleIo) -> Result<(), Failure> {
-        let decided = self.decide(now, self.hold(io.wall_clock()).is_some());
-        let (Decision::Claim(reason) | Decision::Ask(reason), Some(observed)) = decided else { return Ok(()) };
-        if !reason.is_automatic() || !self.machine.may_try(now) {
-            return Ok(());
-        }
-        let candidate = io.candidate(None);
-        let (None, Some(monitor)) = (self.objection_to_promotion(&candidate), &mut self.auto.monitor) else {
-            return Ok(());
-        };
-        monitor.note_promotion(now, &observed);
-        tracing::warn!("automatic failover: the owner of term {} {}: taking over", observed.term, monitor.evidence());
+    /// Logs and counts an automatic failover that the role machine begins.
+    pub(super) fn report_promotion(&mut self, now: MonoTime, io: &mut impl RoleIo) {
+        let Some(monitor) = &mut self.auto.monitor else { return };
+        monitor.note_promotion(now);
+        tracing::warn!("automatic failover: {}: taking over", monitor.evidence());
         io.count(RoleCounter::AutomaticPromotions);
-        self.event(now, Event::Promote { reason, observed, candidate }, io)
     }
 
     /// Writes a heartbeat to the vote store if this node owns the identity and one is due. It does so even if the chain
@@ -283,7 +284,7 @@ impl RoleDriver {
     }
 
     fn objection_to_promotion(&self, candidate: &Candidate) -> Option<String> {
-        self.machine.local_objection(candidate).or_else(|| self.lacks_key())
+        self.local_objection(candidate).or_else(|| self.lacks_key())
     }
 
     /// Returns why this standby could not take over the identity. For manual failover it checks `by_hand`, which
@@ -291,10 +292,10 @@ impl RoleDriver {
     pub fn takeover_objection(&self, by_hand: &Candidate, io: &impl RoleIo) -> Option<String> {
         if self.machine.term().is_some() {
             None
-        } else if self.auto.monitor.is_some() {
+        } else if self.auto.turn().is_some() {
             self.objection_to_promotion(&io.candidate(None))
         } else {
-            self.machine.local_objection(by_hand)
+            self.local_objection(by_hand)
         }
     }
 
@@ -308,20 +309,18 @@ impl RoleDriver {
 
     /// Returns whether and why this node would promote itself, or `None` without `--failover auto`.
     pub fn outlook(&self, now: MonoTime, io: &impl RoleIo) -> Option<PromotionOutlook> {
-        let monitor = self.auto.monitor.as_ref()?;
+        let monitor = self.auto.turn().and(self.auto.monitor.as_ref())?;
         let is_held = self.hold(io.wall_clock()).is_some();
         let refusal = |reason: &dyn Display| format!("would not promote: {reason}");
-        let explained = match (self.decide(now, is_held), self.objection_to_promotion(&io.candidate(None))) {
+        let explained = match (self.machine.decide(), self.objection_to_promotion(&io.candidate(None))) {
             _ if !self.machine.is_standing_by() => refusal(&"this node is not standing by"),
             _ if is_held => refusal(&Wait::Held),
             (_, Some(objection)) => refusal(&objection),
-            ((Decision::Wait(wait), _), None) => refusal(&wait),
-            ((Decision::Claim(reason) | Decision::Ask(reason), Some(seen)), None) if reason.is_automatic() => {
-                format!("would promote now: the owner of term {} {}", seen.term, monitor.evidence())
+            (Decision::Wait(wait), None) => refusal(&wait),
+            (Decision::Claim(reason) | Decision::Ask(reason), None) if reason.is_automatic() => {
+                format!("would promote now: {}", monitor.evidence())
             }
-            ((Decision::Claim(reason) | Decision::Ask(reason), _), None) => {
-                format!("would promote now: {}", reason.text())
-            }
+            (Decision::Claim(reason) | Decision::Ask(reason), None) => format!("would promote now: {}", reason.text()),
         };
         Some(PromotionOutlook {
             explained,
@@ -340,7 +339,7 @@ impl RoleDriver {
             role: self.machine.role().to_string(),
             identity: self.keyring.node().pubkey().to_string(),
             tip: self.chain.tip,
-            caught_up: self.is_caught_up(),
+            caught_up: self.machine.is_caught_up(),
             auto: self.outlook(now, io).map(|outlook| outlook.explained),
             at: io.wall_clock(),
             problems: self.auto.fitness.problems.clone(),
@@ -361,22 +360,16 @@ impl RoleDriver {
     /// Returns whether this node is the voting one and its tip is far behind a standby's. It then asks the standby to
     /// take over, because a standby that runs Tandem 0.2.0 does not react to such a lag by itself.
     fn is_owner_far_behind(&self) -> bool {
-        let far_ahead = self.chain.tip.saturating_add(2 * self.machine.caught_up_slots_max());
+        let far_ahead = self.chain.tip.saturating_add(2 * self.machine.config.caught_up_slots_max);
         let is_ahead = |machine: &PresenceRecord| machine.caught_up && machine.tip > far_ahead;
         self.machine.role() == RoleState::Active && self.pulse().is_some_and(|(_, it)| it.machines.iter().any(is_ahead))
-    }
-
-    /// Returns whether replay is near the cluster's tip, and the root is advancing or is stuck for lack of our votes.
-    pub fn is_caught_up(&self) -> bool {
-        let status = &self.chain;
-        status.slots_behind <= self.machine.caught_up_slots_max() && (status.root_advancing || status.root_needs_us)
     }
 
     pub(super) fn auto_deadline(&self, now: MonoTime) -> Option<MonoTime> {
         self.auto.setup.as_ref()?;
         let heart = self.auto.heart.map(|(_, due_at)| due_at);
-        let standing_by = self.machine.is_standing_by();
-        let monitor = self.auto.monitor.as_ref().filter(|_| standing_by).map(|monitor| monitor.next_deadline(now));
+        let is_watching = self.machine.watches_owner();
+        let monitor = self.auto.monitor.as_ref().filter(|_| is_watching).map(|monitor| monitor.next_deadline(now));
         [heart, monitor, Some(self.auto.presence_at)].into_iter().flatten().min()
     }
 }

@@ -3,19 +3,16 @@
 use {
     super::RoleDriver,
     tandem_role::event::{RefusalKind, RequestId},
-    tandem_types::{Keypair, Signer},
+    tandem_types::Pubkey,
 };
 
 impl RoleDriver {
-    /// Stores the keypair of a `set-identity` request, unless the request has already been answered.
-    pub(super) fn keep_key(&mut self, request: RequestId, keypair: Keypair) {
-        let identity = keypair.pubkey();
-        if !self.unanswered.contains(&request) {
-            return;
-        }
-        if self.machine.identity() != Some(identity) {
-            self.standby_keys.insert(request, keypair);
-        } else if self.keyring.identity() != Some(identity) {
+    /// Moves the keypair of an unanswered `set-identity` request into the keyring, if it is the staked one.
+    pub(super) fn keep_key(&mut self, request: RequestId, identity: Pubkey) {
+        if self.machine.identity() == Some(identity)
+            && let Some(keypair) = self.standby_keys.remove(&request)
+            && self.keyring.identity() != Some(identity)
+        {
             self.brought = Some((request, self.keyring.exchange_identity(keypair)));
         }
     }

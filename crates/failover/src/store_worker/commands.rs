@@ -3,12 +3,10 @@
 use {
     super::{OpenedStore, StoreResult, StoreWorker},
     crate::inputs::{RecoveryOverride, RecoveryRefusal, Reply, StoreCommand},
+    tandem_coordination::{facts::StoreFacts, hints::NoteRecord, intent::IntentRecord},
     tandem_env::exit::{Failure, Status},
-    tandem_fence::{
-        hints::{NoteRecord, ReleaseCause},
-        records::IntentRecord,
-    },
-    tandem_role::event::{Event as RoleEvent, RefusalKind, StoreCall, StoreFacts},
+    tandem_fence::records::ReleaseCause,
+    tandem_role::event::{ClaimOrder, Event as RoleEvent, RefusalKind, StoreCall},
     tandem_tower_storage::{Claim, ClaimError, ClaimRequest, StoreError, StoreSnapshot},
     tandem_types::{Pubkey, Slot},
 };
@@ -22,7 +20,9 @@ impl StoreWorker {
                 Some(Err(error)) => store_event(StoreCall::Read(read), error),
                 None => no_store(StoreCall::Read(read)),
             },
-            StoreCommand::WriteIntent { owner_revision, term_seen, from, deadline_ms, reason } => {
+            StoreCommand::WriteIntent { claim, deadline_ms } => {
+                let ClaimOrder { owner_revision, term_seen, previous_host, reason, .. } = claim;
+                let from = previous_host.unwrap_or_default();
                 let (to, instance) = (self.setup.owner.host.clone(), self.setup.owner.instance);
                 let intent = IntentRecord { from, to, instance, deadline_ms, reason, term_seen };
                 match self.store().map(|store| store.write_intent(owner_revision, intent)) {
@@ -32,32 +32,17 @@ impl StoreWorker {
                     None => no_store(StoreCall::Intent),
                 }
             }
-            StoreCommand::Claim { owner_revision, term_seen, previous_host, reason, slot, options } => {
-                let owner = &self.setup.owner;
-                let has_file = self.open.iter().zip(&self.files).any(|(open, files)| files.exists(&open.identity));
-                return self.claim(ClaimRequest {
-                    owner_revision,
-                    term_seen,
-                    previous_host,
-                    host: owner.host.clone(),
-                    version: owner.version.clone(),
-                    standby_identity: self.setup.keys.standby().to_string(),
-                    preference: owner.preference,
-                    slot_at_claim: slot,
-                    reason,
-                    claimed_at: (self.setup.wall_clock)(),
-                    require_tower: owner.require_tower && !has_file,
-                    options,
-                });
+            StoreCommand::Claim { claim, slot } => return self.claim(self.claim_request(claim, slot)),
+            StoreCommand::Silence { claim, slot } => {
+                let request = ClaimRequest { require_tower: false, ..self.claim_request(claim, slot) };
+                let warn = |error: &ClaimError| tracing::warn!("the operator's silence is not recorded yet: {error}");
+                RoleEvent::SilenceWritten(self.store().and_then(|store| store.silence(request).inspect_err(warn).ok()))
             }
             StoreCommand::AdoptChainTower { tower } => match self.store().map(|store| store.adopt_chain_tower(tower)) {
                 Some(adopted) => return adopted.map_or_else(StoreResult::Failed, |()| StoreResult::Done),
                 None => no_store(StoreCall::Claim),
             },
-            StoreCommand::Release { reason } => match self.release(reason) {
-                Ok(()) => RoleEvent::Released,
-                Err(error) => RoleEvent::ReleaseFailed { reason: error.to_string() },
-            },
+            StoreCommand::Release { cause, reason } => self.release(cause, &reason),
             StoreCommand::RecoveryOverride { recovery_override, reply } => {
                 return self.recovery_override(&recovery_override, reply);
             }
@@ -68,6 +53,26 @@ impl StoreWorker {
             StoreCommand::HaltVotes | StoreCommand::Resume { .. } => unreachable!("the voting driver holds the permit"),
         };
         StoreResult::Event(event)
+    }
+
+    fn claim_request(&self, claim: ClaimOrder, slot: Slot) -> ClaimRequest {
+        let (ClaimOrder { owner_revision, term_seen, previous_host, reason, options }, owner) =
+            (claim, &self.setup.owner);
+        let has_file = self.open.iter().zip(&self.files).any(|(open, files)| files.exists(&open.identity));
+        ClaimRequest {
+            owner_revision,
+            term_seen,
+            previous_host,
+            host: owner.host.clone(),
+            version: owner.version.clone(),
+            standby_identity: self.setup.keys.standby().to_string(),
+            preference: owner.preference,
+            slot_at_claim: slot,
+            reason,
+            claimed_at: (self.setup.wall_clock)(),
+            require_tower: owner.require_tower && !has_file,
+            options,
+        }
     }
 
     fn facts(&mut self, snapshot: &StoreSnapshot) -> Box<StoreFacts> {
@@ -91,23 +96,23 @@ impl StoreWorker {
     /// Closes the vote store, which frees its folder lock for the next identity's store. It first releases the old
     /// identity, because a takeover that timed out may still have succeeded, and nothing else would undo it.
     fn leave_store(&mut self) {
-        if let Err(error) = self.release("this machine turned to another identity".to_owned()) {
-            tracing::warn!("leaving the store of another identity: {error}");
-        }
+        self.release(ReleaseCause::Operator, "this machine turned to another identity");
         self.open = None;
     }
 
-    /// Releases the identity. It is no error if this machine does not own it.
-    fn release(&mut self, reason: String) -> Result<(), StoreError> {
-        let Some(OpenedStore { store, .. }) = &mut self.open else { return Ok(()) };
+    /// Releases the identity, and returns the event that says whether the store has recorded that.
+    fn release(&mut self, cause: ReleaseCause, reason: &str) -> RoleEvent {
+        let Some(OpenedStore { store, .. }) = &mut self.open else { return RoleEvent::ReleaseFailed };
         if let Some(files) = self.files.as_mut().filter(|_| store.term().is_some()) {
             files.stopped_voting(store);
         }
-        store.explain(reason);
+        store.explain(cause, reason);
         match store.release((self.setup.wall_clock)()) {
-            Ok(()) | Err(StoreError::NotOwner | StoreError::Fenced { .. }) => Ok(()),
-            Err(error) => Err(error),
+            Ok(()) => return RoleEvent::Released,
+            Err(StoreError::NotOwner | StoreError::Fenced { .. }) => {}
+            Err(error) => tracing::warn!("the release is not recorded, so a standby may take over: {error}"),
         }
+        RoleEvent::ReleaseFailed
     }
 
     fn claim(&mut self, request: ClaimRequest) -> StoreResult {
@@ -121,9 +126,12 @@ impl StoreWorker {
             Err(ClaimError::Refused(snapshot)) => RoleEvent::ClaimRefused(self.facts(&snapshot)),
             Err(error @ ClaimError::Unresolved { .. }) => RoleEvent::ClaimUnresolved { reason: error.to_string() },
             Err(error @ ClaimError::Quarantined { .. }) => RoleEvent::StoreQuarantined { reason: error.to_string() },
-            Err(error @ (ClaimError::Unavailable { .. } | ClaimError::TowerMissing { .. } | ClaimError::Sealed)) => {
-                RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() }
-            }
+            Err(
+                error @ (ClaimError::Unavailable { .. }
+                | ClaimError::TowerMissing { .. }
+                | ClaimError::Sealed
+                | ClaimError::DirectivesUnreadable { .. }),
+            ) => RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() },
         })
     }
 
@@ -136,9 +144,7 @@ impl StoreWorker {
                 StoreResult::Claimed(Claim { tower, window, votes, ..claim })
             }
             Err(reason) => {
-                if let Err(error) = self.release(ReleaseCause::Failure.label(&reason)) {
-                    tracing::warn!("releasing a claim that cannot be used: {error}");
-                }
+                self.release(ReleaseCause::Failure, &reason);
                 StoreResult::Event(RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason })
             }
         }

@@ -2,14 +2,10 @@
 
 use {
     super::*,
-    crate::vote_log::BlockSample,
+    crate::{chain::LeaderSchedule, vote_log::BlockSample},
     std::ops::Range,
-    tandem_fence::{
-        hints::{LEADER_SLOTS_LOST, PresenceRecord},
-        kv::Versioned,
-        records::Record,
-    },
-    tandem_role::event::LeaderSchedule,
+    tandem_coordination::hints::{LEADER_SLOTS_LOST, PresenceRecord},
+    tandem_fence::{kv::Versioned, records::Record},
 };
 
 const SLOT_MS: u64 = 200;

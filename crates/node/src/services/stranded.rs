@@ -56,8 +56,7 @@ impl Watch {
         (configured, role): (ConfiguredRole, BlockingSender<RoleInput>),
     ) -> Self {
         // If a snapshot did not help, as with a closed repair port, the node must not download one after another.
-        let has_restarted = env::var_os(RESTARTED).is_some();
-        let search_at = Instant::now() + if has_restarted { PAUSE_AFTER_RESTART } else { Duration::ZERO };
+        let search_at = Instant::now() + if has_restarted() { PAUSE_AFTER_RESTART } else { Duration::ZERO };
         let (node_state, lag) = (Arc::downgrade(node_state), LagWatch::new(config.fetch.local_age_max));
         Self { config, store, node_state, role, configured, lag, search_at, ask_at: Instant::now() }
     }
@@ -205,6 +204,11 @@ impl Observer for NullObserver {
     fn downloading(&self, _: (&Path, &Path), _: u64, _: Option<u64>) {}
 
     fn full_archive_ended(&self) {}
+}
+
+/// Returns whether this process was started by [`restart`], and not by an operator or a supervisor.
+pub fn has_restarted() -> bool {
+    env::var_os(RESTARTED).is_some()
 }
 
 /// Replaces this process by a new start with the same command line. It returns only if that fails.

@@ -111,6 +111,7 @@ impl Settings {
         let given = answers.failover.map(|mode| Value::from(if mode == FailoverMode::Auto { "auto" } else { "off" }));
         let chosen = [
             self.choose("failover", given, "off".into(), "set it to auto, and the standby takes over by itself"),
+            self.choose("failover-after-exit", None, 60.into(), "with auto, the seconds that an owner has to restart"),
             self.choose("failback", None, "sticky".into(), "a handover stays in place when the primary restarts"),
             self.choose("on-restart", None, "resume".into(), "the machine that voted last goes on after a restart"),
             self.choose("on-identity-loss", None, "standby".into(), "the old owner keeps running as a standby"),

@@ -3,7 +3,7 @@
 
 use {
     super::*,
-    tandem_fence::protocol::{Authority, ClaimOptions},
+    tandem_coordination::directives::{Authority, ClaimOptions},
 };
 
 /// One attempt to claim the identity.
@@ -78,11 +78,8 @@ impl Machine {
 
     /// Returns the owner if it is another process that may still run.
     pub(super) fn other_owner<'a>(&self, facts: &'a StoreFacts) -> Option<&'a OwnerRecord> {
-        facts.owner.as_ref().filter(|owner| !owner.released && !self.is_this_machine(owner))
-    }
-
-    pub(super) fn is_this_machine(&self, owner: &OwnerRecord) -> bool {
-        matches!(self.identify(owner), Owner::ThisProcess(..) | Owner::EarlierRun)
+        let is_here = |owner| matches!(self.identify(owner), Owner::ThisProcess(..) | Owner::EarlierRun);
+        facts.owner.as_ref().filter(|owner| !owner.released && !is_here(owner))
     }
 
     pub(super) fn continue_attempt(&mut self) {

@@ -4,7 +4,7 @@
 //! claim fences it. Its claimed leader slots lie below the watermark, where nobody else can make a block, so it
 //! finishes them. It takes the identity back if the successor dies before those blocks are made and it has voted.
 
-use {super::*, step_down::Production, tandem_fence::records::IntentRecord};
+use {super::*, step_down::Production, tandem_coordination::intent::IntentRecord};
 
 /// The process that has taken the identity from this one, until the handover is complete.
 #[derive(Debug)]

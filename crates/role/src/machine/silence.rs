@@ -63,7 +63,8 @@ impl Machine {
     fn record_silence(&mut self, silence: PendingSilence) -> Option<PendingSilence> {
         let Some((facts, _)) = self.store.facts.as_ref().filter(|_| !silence.is_writing) else { return Some(silence) };
         // Once the command has ended, this machine only keeps its own term from going on.
-        if self.commands.waiting.is_empty() && !facts.owner.as_ref().is_some_and(|owner| self.is_this_machine(owner)) {
+        let owner = facts.owner.as_ref().map(|owner| self.identify(owner));
+        if self.commands.waiting.is_empty() && matches!(owner, None | Some(Owner::Other(_))) {
             return None;
         }
         let mut claim = self.claim_order(facts, None);

@@ -18,7 +18,8 @@ impl Machine {
         let must_report = self.is_starting && self.config.role == ConfiguredRole::Primary;
         let reason = match self.decide() {
             Decision::Claim(reason) | Decision::Ask(reason) => reason,
-            Decision::Wait(Wait::HoldDown | Wait::Unreadable) => return,
+            Decision::Wait(Wait::HoldDown) => return,
+            Decision::Wait(wait @ Wait::Unreadable) => return self.log_once(&wait.to_string()),
             Decision::Wait(_) if must_report => Reason::Restart,
             Decision::Wait(_) => return self.is_starting &= !is_fresh,
         };

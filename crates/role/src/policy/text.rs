@@ -3,14 +3,14 @@
 use {
     super::{Reason, Wait},
     std::fmt,
+    tandem_coordination::legacy,
 };
 
 impl Reason {
-    /// Returns the text of the audit entry and of a request for a handover. The owner, which may run an older version,
-    /// recognizes the texts of `Restart` and `OwnerUnhealthy`, so they must not change.
+    /// Returns the text of the audit entry and of a request for a handover.
     pub fn text(self) -> &'static str {
         match self {
-            Self::Restart => "restart",
+            Self::Restart => legacy::RESTART,
             Self::ClaimFound => "claim found done",
             Self::StoreBack => "the store is back and still names this machine",
             Self::Retry => "this machine was the last owner, and can vote again",
@@ -18,7 +18,7 @@ impl Reason {
             Self::HandoverFailed => "the machine that asked for the identity has failed during the handover",
             Self::OwnerSilent => "automatic: the owner is silent",
             Self::OwnerGaveUp => "automatic: the owner gave up",
-            Self::OwnerUnhealthy => "automatic: the owner's votes or blocks do not reach the chain",
+            Self::OwnerUnhealthy => legacy::OWNER_UNHEALTHY,
         }
     }
 

@@ -4,16 +4,18 @@ use {
     crate::{
         alpenglow::{TWIN, VoteOracle},
         event::NodeEvent,
-        fiber::{self, FiberOutput},
+        fiber::{
+            FiberOutput, {self},
+        },
         messages::FiberInput,
         profile::Weight,
         time::SECOND,
         voting::LastSeenFiles,
         world::World,
     },
+    tandem_coordination::recovery::Recovery,
     tandem_failover::inputs::{RecoveryOverride, StoreCommand, VotingInput},
-    tandem_fence::memory::MemoryKv as Store,
-    tandem_role::machine::Recovery,
+    tandem_tower_storage::MemoryKv as Store,
 };
 
 impl World {

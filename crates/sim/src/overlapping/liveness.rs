@@ -7,7 +7,9 @@ use {
         time::{SECOND, Time},
         world::World,
     },
-    tandem_fence::hints::{PresenceRecord, ReleaseCause},
+    tandem_coordination::{hints::PresenceRecord, legacy},
+    tandem_failover::RoleDriver,
+    tandem_fence::records::ReleaseCause,
     tandem_role::{
         ConfiguredRole, OnRestart,
         event::{RoleState, Transition},
@@ -112,6 +114,16 @@ impl World {
         if let Some(node) = self.ignored_by_peers().filter(|_| since > CLOCK_RECOVERY_MAX) {
             return Some(("clock", format!("peers still ignore node {node}, 30 s after its clock was corrected")));
         }
+        // A machine needs some minutes to learn how often leaders leave its votes out.
+        let is_blamed = |role: &RoleDriver| {
+            role.rewards().is_some_and(|it| it.blamed_since().is_some())
+                || since > 300 * SECOND && role.votes().summary(0).are_lost
+        };
+        let mut healthy =
+            (0..self.hosts.len()).filter(|node| run.scenario.is_calm && self.lasting_fault(*node).is_none());
+        if let Some(node) = healthy.find(|node| self.hosts[*node].process.iter().any(|it| is_blamed(&it.role))) {
+            return Some(("blame", format!("node {node} is healthy, and reports that its votes do not land")));
+        }
         let (victim, began_at) = run.victim?;
         let name = &self.hosts[victim].spec.config.host;
         let is_ready = |it: &PresenceRecord| it.host == *name && it.caught_up && it.objection.is_none();
@@ -146,7 +158,7 @@ impl World {
         let Some((last_owner, record)) = self.stored_owner().filter(|_| !self.oracle.has_lost_history()) else {
             return false;
         };
-        let cause = record.release_cause();
+        let cause = legacy::release_cause(&record);
         let may_take = |node: usize| {
             let (spec, process) = (&self.hosts[node].spec, self.hosts[node].process.as_ref());
             let resumes = match process.filter(|process| process.instance == record.instance) {
@@ -154,7 +166,7 @@ impl World {
                 Some(process) => !record.released || self.oracle.active_from(process.instance, record.term) > 0,
                 None => spec.config.on_restart == OnRestart::Resume || spec.config.role == ConfiguredRole::Primary,
             };
-            let is_free = cause != Some(ReleaseCause::Exit) || spec.limits_exit;
+            let is_free = cause != Some(ReleaseCause::Exit) || spec.config.exit_timeout.is_some();
             node == last_owner && resumes || spec.auto.is_some() && run.held_in.is_none() && is_free
         };
         !(cause == Some(ReleaseCause::Silence) && self.silence.was_requested)

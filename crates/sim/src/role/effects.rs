@@ -55,8 +55,7 @@ impl World {
             // Quarantines are counted where they arrive.
             Output::Count(RoleCounter::Quarantines) => {}
             Output::Answer(request, outcome, unlocked) => {
-                let has_other_owner = self.stored_owner().is_some_and(|(owner, it)| owner != node && !it.released);
-                self.note_answer(node, request, outcome.is_ok() && !has_other_owner);
+                self.note_answer(node, request, outcome.as_ref().is_ok_and(|report| report.other_owner.is_none()));
                 self.answered(node, request, outcome, unlocked);
             }
             Output::End(status) => {

@@ -21,6 +21,8 @@ pub struct Evidence {
     pub owner: Owner,
     pub chain: Chain,
     pub votes: Votes,
+    /// The leaders that keep leaving the identity's votes out of their rewards, the worst one first.
+    pub omitting_leaders: Vec<String>,
     pub has_stake: bool,
     /// Says whether the vote account is admitted to this epoch and the next ones, under Alpenglow.
     pub admission: Option<AdmissionReport>,

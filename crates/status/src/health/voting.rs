@@ -121,6 +121,15 @@ fn check_votes(evidence: &Evidence) -> Check {
         return unknown(format!("no recent vote of {host} is on chain yet"), "wait a few seconds for its first votes");
     };
     let voting = format!("{host} votes, last for slot {slot}");
+    let (named, others) = evidence.omitting_leaders.split_at(evidence.omitting_leaders.len().min(LEADERS_NAMED));
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let (voting, diagnose) = match named.join(", ") {
+        leaders if leaders.is_empty() => (voting, diagnose),
+        leaders => (
+            format!("{voting} (leaders that leave its votes out: {leaders}{more})"),
+            "check the route from both machines to those leaders, or ask their operators".into(),
+        ),
+    };
     if evidence.votes.needs_warning() {
         return warn(format!("{voting}, but {missing} of the last {judged} blocks lack its vote"), diagnose);
     }
@@ -133,4 +142,5 @@ fn check_votes(evidence: &Evidence) -> Check {
 /// How long a machine may take from claiming the identity to voting before the health check fails. It is long because a
 /// machine that has only the on-chain tower must first wait 512 slots.
 const PREPARING_MAX: Duration = Duration::from_secs(600);
+const LEADERS_NAMED: usize = 3;
 const TAKE_OVER: &str = "run `validator set-identity validator-keypair.json` on the standby";

@@ -11,18 +11,19 @@ use {
         time::Duration,
     },
     tandem_bls::Vote,
+    tandem_coordination::{directives::ClaimOptions, legacy},
     tandem_env::exit::Failure,
     tandem_fence::{
+        client::Limits,
+        error::RecordError,
+        history::ProposedVote,
         kv::{Kv, KvError, Revision, Txn, TxnReply},
-        memory::MemoryKv,
+        proofs::LeaderSlotClaim,
         records::Preference,
     },
     tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
     tandem_role::event::{Event as RoleEvent, ReadId},
-    tandem_tower_storage::{
-        Claim, LastSeen, LeaderSlotClaim, Limits, ProposedVote, RecordError, SystemRetryClock, VoteStore,
-        VoteStoreConfig,
-    },
+    tandem_tower_storage::{Claim, LastSeen, MemoryKv, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
 };
 
@@ -107,25 +108,28 @@ impl Rig {
         let worker = StoreWorker::new(setup).unwrap();
         let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(vote_account), shred_version: 0 };
         let mut rig = Self { driver: VotingDriver::new(TestIo::default(), setup), worker, store, number };
-        rig.notify_monitor(VotingInput::Store(StoreCommand::Read { read: ReadId(0) }));
+        rig.send(VotingInput::Store(StoreCommand::Read { read: ReadId(0) }));
         rig.finish_all();
         let (owner_revision, term_seen) = rig.driver.io.owner_seen;
         let (previous_host, reason, term) = (None, String::new(), term_seen.next());
-        rig.notify_monitor(VotingInput::Store(StoreCommand::Claim {
-            options: tandem_fence::protocol::ClaimOptions { handover, ..Default::default() },
+        rig.send(VotingInput::Store(StoreCommand::Claim {
+            options: ClaimOptions {
+                handover: handover.map(|why| (legacy::request_cause(&why), why)),
+                ..Default::default()
+            },
             owner_revision,
             term_seen,
             previous_host,
             reason,
             slot: 0,
         }));
-        rig.notify_monitor(VotingInput::OpenHistory { term, floor: 0 });
-        rig.notify_monitor(VotingInput::Store(StoreCommand::Resume { permit: keyring.unlock(term) }));
+        rig.send(VotingInput::OpenHistory { term, floor: 0 });
+        rig.send(VotingInput::Store(StoreCommand::Resume { permit: keyring.unlock(term) }));
         rig.finish_all();
         rig
     }
 
-    pub fn notify_monitor(&mut self, input: VotingInput) {
+    pub fn send(&mut self, input: VotingInput) {
         self.driver.take(input).unwrap();
         self.driver.submit_next().unwrap();
     }
@@ -133,18 +137,13 @@ impl Rig {
     /// Asks to record Skip votes for these slots.
     pub fn skip(&mut self, id: Option<u64>, slots: &[Slot]) {
         let votes = slots.iter().map(|slot| ProposedVote { vote: Vote::Skip { slot: *slot }, parent: None }).collect();
-        self.notify_monitor(VotingInput::Votes(VoteRequest {
-            id: id.map(VoteRequestId),
-            votes,
-            root: 0,
-            frozen_at: None,
-        }));
+        self.send(VotingInput::Votes(VoteRequest { id: id.map(VoteRequestId), votes, root: 0, frozen_at: None }));
     }
 
     /// Lets the vote store perform the request in flight, and returns what has happened since the last call.
     pub fn finish_request(&mut self) -> Vec<String> {
         let result = self.worker.perform(self.driver.io.request.take().expect("a request in flight")).unwrap();
-        self.notify_monitor(VotingInput::Completed(Box::new(result)));
+        self.send(VotingInput::Completed(Box::new(result)));
         self.events()
     }
 

@@ -62,14 +62,8 @@ impl BackgroundRequests {
         };
         Ok(Self {
             heartbeats: spawn("heartbeat", &shared_store.kv, &shared_store.keys, HEARTBEAT_THREADS, 1)?,
-            probes: spawn(
-                "store-probe",
-                &shared_store.kv.repeating(),
-                vote_keys,
-                usize::from(shared_store.config.is_some()),
-                1,
-            )?,
-            presence: spawn("presence", &shared_store.kv, &shared_store.keys, 1, 2)?,
+            probes: spawn("store-probe", &shared_store.kv.repeating(), vote_keys, 1, 1)?,
+            presence: spawn("presence", &shared_store.kv, &vote_keys.clone().of_chain(Default::default()), 1, 2)?,
         })
     }
 

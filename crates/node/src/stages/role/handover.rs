@@ -72,7 +72,7 @@ impl Stopwatch {
             ms,
             phases_ms,
             vote_file: None,
-            warning: None,
+            warning: report.other_owner.as_ref().map(|host| format!("{host} votes for the identity, and goes on")),
         }
     }
 }

@@ -73,9 +73,20 @@ impl HealthSampler {
         self.watch.note_progress(now);
         let is_alpenglow = bank.is_alpenglow();
         let has_vote = if is_alpenglow { footer_has_vote(bank, account) } else { Some(last_vote > vote_before) };
-        let is_own = bank.leader_at(slot).map(|leader| leader.identity) == bank.identity_of(account);
+        let leader = bank.leader_at(slot).map(|leader| leader.identity).unwrap_or_default();
+        let is_own = Some(leader) == bank.identity_of(account);
+        let is_rewarded = bank.paid_votes().map(|paid| paid.voters.contains(account));
         let can_count = self.has_stake && is_admitted;
-        has_vote.map(|has_vote| BlockSample { slot, is_own, has_vote, last_vote, is_alpenglow, can_count })
+        has_vote.map(|has_vote| BlockSample {
+            slot,
+            leader,
+            is_own,
+            has_vote,
+            is_rewarded,
+            last_vote,
+            is_alpenglow,
+            can_count,
+        })
     }
 
     /// Records which of our leader slots have a finalized block. It uses SlotHistory, to cover slots before startup.

@@ -6,12 +6,15 @@ use {
         chain::{self, OfferedKey},
     },
     std::time::Duration,
+    tandem_coordination::hints::HoldRecord,
     tandem_env::wall_clock,
     tandem_failover::Fitness,
-    tandem_fence::hints::HoldRecord,
     tandem_node_state::NodeState,
     tandem_producer::block_source::Service,
-    tandem_role::event::RoleState,
+    tandem_role::{
+        event::RoleState,
+        policy::{Decision, Wait},
+    },
     tandem_status::problem::ProblemKind,
     tandem_types::{MonoTime, UnixMillis},
 };
@@ -40,7 +43,16 @@ impl RoleStage {
             ),
             None => problems.clear(ProblemKind::FailoverHeld),
         }
-        if self.driver.is_held_back_by_budget(now, wall) {
+        let is_unreadable = self.driver.machine().decide() == Decision::Wait(Wait::Unreadable);
+        let in_file_store = is_unreadable.then(|| Wait::Unreadable.to_string());
+        match self.driver.directives().map_or(in_file_store, |directives| directives.as_ref().err().cloned()) {
+            Some(text) => {
+                let (what, remedy) = text.rsplit_once("; ").unwrap_or((&text, ""));
+                problems.raise(ProblemKind::DirectivesUnreadable, what.into(), remedy.into());
+            }
+            None => problems.clear(ProblemKind::DirectivesUnreadable),
+        }
+        if self.driver.is_held_back_by_budget() {
             problems.raise(
                 ProblemKind::PromotionBudgetSpent,
                 "this standby should take over, but has used up its automatic promotions for this hour".into(),
@@ -72,6 +84,11 @@ impl RoleStage {
         let problems = &self.io.shared.node_state.metrics.problems;
         let is_active = self.driver.machine().role() == RoleState::Active;
         let votes = self.owner_votes();
+        let remedy = "check its clock, its firewall and the latency of etcd with `validator doctor`";
+        let comparison = self.driver.rewards().filter(|_| !is_active);
+        let relieved_at = comparison.and_then(|it| it.blamed_since()).filter(|at| now.since(*at) < REPORTED_FOR);
+        // A successor that does no better shows that the cause is not in this machine.
+        let is_cleared = is_active || comparison.is_some_and(|it| it.owner_misses_rewards());
         if is_active && votes.are_lost {
             self.lost_votes_at = Some(now);
             problems.raise(
@@ -81,9 +98,13 @@ impl RoleStage {
                      had none)",
                     votes.missing, votes.judged
                 ),
-                "check its clock, its firewall and the latency of etcd with `validator doctor`".into(),
+                remedy.into(),
             );
-        } else if self.lost_votes_at.take_if(|at| is_active || now.since(*at) >= REPORTED_FOR).is_some() {
+        } else if self.lost_votes_at.is_none() && relieved_at.is_some() && !is_cleared {
+            self.lost_votes_at = relieved_at;
+            let what = "this machine missed many rewards as the owner, and its successor does not";
+            problems.raise(ProblemKind::VotesNotLanding, what.into(), "check its network for packet loss".into());
+        } else if self.lost_votes_at.take_if(|at| is_cleared || now.since(*at) >= REPORTED_FOR).is_some() {
             problems.clear(ProblemKind::VotesNotLanding);
         }
     }

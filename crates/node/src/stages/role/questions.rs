@@ -19,7 +19,7 @@ impl RoleStage {
                 let brought = identity.as_ref().map(OfferedKey::Name);
                 let candidate = chain::candidate(&self.io.shared, &self.io.keyring, brought);
                 let identity = identity.or(machine.identity()).or(candidate.vote_account_node).unwrap_or_default();
-                let plan = machine.plan(&identity, &candidate, &facts, known_vote);
+                let plan = self.driver.plan(&identity, &candidate, &facts, known_vote);
                 let mut report = report::PlanReport::of(identity, &plan);
                 if !self.io.keyring.knows_identity(&identity) {
                     let note = "take the identity's keypair from the command, because it is not on this node";

@@ -3,7 +3,9 @@
 use {
     super::{
         background_requests::{BackgroundRequests, WatchIdentity},
-        chain::{self, OfferedKey},
+        chain::{
+            OfferedKey, {self},
+        },
         handover::Stopwatch,
         tower,
     },
@@ -26,15 +28,16 @@ use {
         AutoSetup, BackgroundRequest, RoleCounter, RoleIo, VoterInput,
         inputs::{StoreCommand, VotingInput},
     },
+    tandem_fence::tower::{StoredTower, decision::Tower},
     tandem_identity::{Keyring, Permit},
+    tandem_monitor::chain::Candidate,
     tandem_net::TpuIdentity,
     tandem_role::{
         ExitStatus,
-        event::{Candidate, RequestId, RoleRefusal, Transition},
+        event::{RequestId, RoleRefusal, Transition},
     },
     tandem_status::{HandoverReport, StepDownReport},
     tandem_telemetry::Counter,
-    tandem_tower_storage::{StoredTower, Tower},
     tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::AdoptedTower,
     tandem_wire::contact_info::SocketTag,

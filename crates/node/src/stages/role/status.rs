@@ -33,7 +33,7 @@ impl RoleStage {
             tip: chain.processed.slot(),
             cluster_tip: node_state.cluster_tip.load(Relaxed).max(chain.processed.slot()),
             slots_behind: Some(status.slots_behind).filter(|slots| *slots != u64::MAX && !status.is_deaf),
-            caught_up: self.driver.is_caught_up() && !status.is_deaf,
+            caught_up: machine.is_caught_up() && !status.is_deaf,
             root: node_state.root.load(Relaxed),
             confirmed: chain.confirmed.slot(),
             last_vote: self.driver.last_vote(),
@@ -131,7 +131,8 @@ impl RoleStage {
                 }
                 Ok(report)
             }
-            Err(RoleRefusal { kind, reason, mut remedy }) => {
+            Err(RoleRefusal { kind, reason, remedy }) => {
+                let mut remedy = remedy.to_owned();
                 if kind == RefusalKind::Quarantined && self.io.stopwatch.has_claimed() {
                     remedy = format!("{COPY_AGAIN}; otherwise {remedy}");
                 }

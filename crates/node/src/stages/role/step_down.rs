@@ -66,8 +66,9 @@ impl RoleStage {
     /// Answers a successful `set-identity`. A node that is now a standby first writes agave's vote history file.
     pub(super) fn confirm(&mut self, now: MonoTime, report: HandoverReport, reply: Reply) -> Result<(), Failure> {
         let until = self.end_of_wait(now);
-        let Some(step_downs) = self.step_downs.as_mut().filter(|_| report.role == RoleState::Standby.to_string())
-        else {
+        // The only warning so far is that another machine votes, and then a file would be outdated at once.
+        let is_silent = report.role == RoleState::Standby.to_string() && report.warning.is_none();
+        let Some(step_downs) = self.step_downs.as_mut().filter(|_| is_silent) else {
             // The client may have gone.
             let _ = reply.send(Ok(report));
             return Ok(());

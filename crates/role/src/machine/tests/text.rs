@@ -6,18 +6,19 @@ mod words;
 
 use {
     crate::{
-        event::{
-            Candidate, ChainStatus, ClaimFacts, Effect, Event, LeaderSchedule, NodeIdentity, OwnerHeartbeat, ReadId,
-            RefusalKind, RequestId, SetIdentity, StoreCall,
-        },
+        event::{Effect, Event, NodeIdentity, ReadId, RefusalKind, RequestId, SetIdentity, StoreCall},
         machine::Machine,
         policy::Reason,
     },
     effects::{report_text, slot, text},
     node::machine,
     std::{collections::BTreeSet, time::Duration},
-    tandem_fence::{hints::ReleaseCause, records::IntentRecord},
-    tandem_monitor::owner::{Condition, Observation},
+    tandem_coordination::intent::IntentRecord,
+    tandem_fence::records::ReleaseCause,
+    tandem_monitor::{
+        chain::{Candidate, ChainStatus, LeaderSchedule, OwnerHeartbeat},
+        observation::{Condition, Observation},
+    },
     tandem_types::{InstanceId, MonoTime, Pubkey, Term},
     words::Words,
 };
@@ -84,7 +85,7 @@ impl Oracle {
                 Effect::Lock => (self.unlocked, self.claimed) = (false, None),
                 Effect::Release { reason, .. } => {
                     assert!(!self.unlocked, "ORACLE given back before it was locked");
-                    self.cause = Some(ReleaseCause::parse(reason));
+                    self.cause = Some(legacy::parse_label(reason).0);
                 }
                 Effect::Claim { .. } => {
                     assert!(!self.unlocked, "ORACLE claimed while active");

@@ -1,14 +1,19 @@
 //! Keeps a vote account's Alpenglow votes for each slot in which it may still vote.
 
-mod check;
-
-pub use check::VoteViolation;
+pub mod check;
 
 use {
+    crate::{
+        error::Quarantine,
+        history::check::VoteViolation,
+        keys::Keys,
+        kv::{Op, TxnReply},
+        records::Record,
+        votes::{HistoryHead, WindowVotes, window_of},
+    },
     check::{admissible, check_conflicts},
     std::collections::{BTreeMap, BTreeSet},
     tandem_bls::Vote,
-    tandem_fence::votes::{WindowVotes, window_of},
     tandem_types::{BlockId, Pubkey, Slot},
 };
 
@@ -32,7 +37,7 @@ pub struct ProposedVote {
 /// The Alpenglow vote history by leader window, as it is stored or about to be written.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[doc(alias = "VoteHistory")]
-pub(crate) struct HistoryWindows {
+pub struct HistoryWindows {
     pub closed: Slot,
     /// The highest slot that was ever voted in.
     pub newest: Option<Slot>,
@@ -40,6 +45,31 @@ pub(crate) struct HistoryWindows {
 }
 
 impl HistoryWindows {
+    /// Returns the read of all leader windows. It asks for one more than the limit, to see an excess.
+    pub fn read(keys: &Keys) -> Op {
+        Op::GetPrefix { prefix: keys.vote_windows(), limit: WINDOWS_MAX as u32 + 1 }
+    }
+
+    /// Decodes a reply that has read the head and the windows. Returns `None` if the store has no vote history.
+    pub fn decode(keys: &Keys, reply: &TxnReply) -> Result<Option<Self>, Quarantine> {
+        let (prefix, mut windows, malformed) = (keys.vote_windows(), BTreeMap::new(), Quarantine::MalformedReply);
+        for entry in reply.below(&prefix) {
+            let number = entry.key[prefix.len()..].parse();
+            let number = number.map_err(|_| malformed("a window of votes has a name that is no number"))?;
+            windows.insert(number, WindowVotes::decode(&entry.value)?);
+        }
+        match reply.record(&keys.votes())? {
+            _ if windows.len() > WINDOWS_MAX => Err(malformed("there are more windows of votes than any owner writes")),
+            None if !windows.is_empty() => Err(malformed("there are votes without their head")),
+            head => Ok(head.map(|HistoryHead { closed, newest, .. }| Self { closed, newest, windows })),
+        }
+    }
+
+    /// Forbids every vote up to `slot`, and raises the last voted slot to it.
+    pub(crate) fn assume_voted(&mut self, slot: Slot) {
+        (self.closed, self.newest) = (self.closed.max(slot), self.newest.max(Some(slot)));
+    }
+
     /// Returns the votes of `slot` in the order in which they were cast.
     pub fn votes_in(&self, slot: Slot) -> &[Vote] {
         let window = self.windows.get(&window_of(slot));
@@ -99,5 +129,8 @@ impl HistoryWindows {
     }
 }
 
+/// The most leader windows in a stored vote history (30,000 slots), which still fit into one etcd reply. More are not
+/// needed, because agave rejects certificates further past its root (agave-bls-sigverify 4.4.0: bls_sigverifier.rs).
+pub const WINDOWS_MAX: usize = 7_500;
 /// The most leader windows of rooted votes that one vote store write deletes, so that each write stays small.
 const CLOSED_AT_ONCE_MAX: usize = 8;

@@ -2,8 +2,8 @@
 //! Losing or forging one can cause a late or needless failover, but never a conflicting vote.
 
 use {
-    crate::records::{LogRecord, Record},
     serde::{Deserialize, Deserializer, Serialize},
+    tandem_fence::records::Record,
     tandem_types::{Slot, Term, UnixMillis},
 };
 
@@ -143,57 +143,6 @@ impl PresenceRecord {
 /// The name of the problem that an identity's owner reports when its blocks are skipped.
 pub const LEADER_SLOTS_LOST: &str = "leader_slots_lost";
 
-/// The reason why a machine released the identity, stored as a `cause=NAME; ` prefix of [`LogRecord::ended`]. All
-/// operator commands use `cause=operator`, which Tandem 0.2.0 understands, and differ in a suffix such as ` [exit]`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReleaseCause {
-    /// An operator released the identity, with a tool or a version that does not record which command it was.
-    Operator,
-    /// An operator ended the process, which may be about to restart.
-    Exit,
-    /// An operator set the identity to an unstaked key.
-    Silence,
-    /// An operator ran `set-identity` on another machine.
-    Handover,
-    /// The machine that is configured as the primary has restarted and asked to get the identity back.
-    Failback,
-    /// The identity's owner could not keep running, or its host stopped it.
-    Failure,
-}
-
-impl ReleaseCause {
-    /// Returns the text for the audit entry: this cause, followed by the reason in words.
-    pub fn label(self, reason: &str) -> String {
-        let (prefix, suffix) = self.affixes();
-        format!("{prefix}{reason}{suffix}")
-    }
-
-    /// Parses the cause from a text made by [`Self::label`]. A missing or unknown cause counts as `Operator`.
-    pub fn parse(text: &str) -> Self {
-        let is_named = |cause: &Self| text.starts_with(cause.affixes().0) && text.ends_with(cause.affixes().1);
-        [Self::Exit, Self::Silence, Self::Handover, Self::Failback, Self::Failure]
-            .into_iter()
-            .find(is_named)
-            .unwrap_or(Self::Operator)
-    }
-
-    /// Returns why the identity was released according to an audit entry, or `None` if it was not released.
-    pub fn of(log: &LogRecord) -> Option<Self> {
-        log.released_at.map(|_| Self::parse(log.ended.as_deref().unwrap_or_default()))
-    }
-
-    fn affixes(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Operator => ("cause=operator; ", ""),
-            Self::Exit => ("cause=operator; ", " [exit]"),
-            Self::Silence => ("cause=operator; ", " [silence]"),
-            Self::Handover => ("cause=operator; ", " [handover]"),
-            Self::Failback => ("cause=failback; ", ""),
-            Self::Failure => ("cause=failure; ", ""),
-        }
-    }
-}
-
 /// The address at which a machine serves the genesis and snapshots to the other machine of its pair.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FilesRecord {
@@ -225,20 +174,6 @@ impl Record for PresenceRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_release_without_a_known_cause_is_an_operators_decision() {
-        use ReleaseCause::*;
-        for cause in [Operator, Exit, Silence, Handover, Failback, Failure] {
-            assert_eq!(ReleaseCause::parse(&cause.label("cause=failure; [silence] why")), cause);
-        }
-        for cause in [Exit, Silence, Handover] {
-            assert!(cause.label("why").starts_with("cause=operator; why"), "0.2.0 and scripts read this text");
-        }
-        for text in ["", "asked to stop", "cause=later; why", "failure"] {
-            assert_eq!(ReleaseCause::parse(text), ReleaseCause::Operator, "{text}");
-        }
-    }
 
     #[test]
     fn a_presence_record_of_an_earlier_version_has_no_problems() {

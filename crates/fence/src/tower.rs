@@ -1,10 +1,12 @@
 //! Encodes and decodes the stored tower, which has agave's file format and is signed by the identity.
+//! The format must match agave 4.4.0's (solana-core/src/consensus/tower_storage.rs).
+
+pub mod check;
+pub mod decision;
 
 use {
-    crate::{
-        check::{Violation, slot_or_none, well_formed},
-        decision::{Tower, TowerVoteDecision},
-    },
+    check::{Violation, slot_or_none, well_formed},
+    decision::{Tower, TowerVoteDecision},
     tandem_types::{Hash, Pubkey, Signature, Slot, UnixTimestamp},
     tandem_wire::{
         Reject,
@@ -79,7 +81,7 @@ impl StoredTower {
     }
 
     /// Encodes and signs the tower after a new vote. The vote must have passed `check`, or it cannot be encoded.
-    pub(crate) fn of_decision(
+    pub fn of_decision(
         decision: &TowerVoteDecision,
         before: Option<&StoredTower>,
         signer: &dyn TowerSigner,

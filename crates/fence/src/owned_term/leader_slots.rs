@@ -1,8 +1,8 @@
 //! Tracks the leader slots reserved in the vote store, so that unused ones can pass to the identity's next owner.
 
 use {
+    crate::records::WindowRecord,
     std::collections::BTreeSet,
-    tandem_fence::records::WindowRecord,
     tandem_types::{Slot, Term},
 };
 

@@ -6,9 +6,9 @@
 //! expired votes from the top. A remaining vote gains a confirmation if the stack above it is higher than ever before.
 
 use {
-    crate::{
+    crate::tower::{
+        LastVote,
         decision::{Tower, TowerVoteDecision, TowerVoteKind},
-        tower::LastVote,
     },
     tandem_types::Slot,
     thiserror::Error,
@@ -45,7 +45,8 @@ pub enum Violation {
     RefreshTower(Slot),
 }
 
-pub(crate) fn slot_or_none(slot: Option<Slot>) -> String {
+/// Formats an optional slot for a message.
+pub fn slot_or_none(slot: Option<Slot>) -> String {
     slot.map_or_else(|| "no slot".to_owned(), |slot| format!("slot {slot}"))
 }
 
@@ -123,7 +124,7 @@ fn check_refresh(recorded: &Tower, last: Option<&LastVote>, decision: &TowerVote
 }
 
 /// Returns the tower that results from a vote for `slot`.
-pub(crate) fn after_vote(tower: &Tower, slot: Slot) -> Tower {
+pub fn after_vote(tower: &Tower, slot: Slot) -> Tower {
     let locked = |&(by, count): &(Slot, u32)| locked_until(by, count) >= slot;
     let keep = tower.votes.iter().rposition(locked).map_or(0, |newest| newest + 1);
     let mut root = tower.root;
@@ -145,7 +146,8 @@ pub(crate) fn after_vote(tower: &Tower, slot: Slot) -> Tower {
     Tower { votes, root }
 }
 
-pub(crate) fn locked_until(slot: Slot, count: u32) -> Slot {
+/// Returns the last slot that a vote for `slot` with `count` confirmations locks out.
+pub fn locked_until(slot: Slot, count: u32) -> Slot {
     slot.saturating_add(1u64.checked_shl(count).unwrap_or(u64::MAX))
 }
 

@@ -2,8 +2,8 @@
 //! store saves this state to disk, and the model checks run against it.
 
 use {
-    crate::kv::{KeyValue, Op, Revision, Txn, TxnReply},
     std::collections::BTreeMap,
+    tandem_fence::kv::{KeyValue, Op, Revision, Txn, TxnReply},
 };
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -66,7 +66,7 @@ fn to_key_value((key, (value, revision)): (&String, &(Vec<u8>, Revision))) -> Ke
 
 #[cfg(test)]
 mod tests {
-    use {super::*, crate::kv::Compare};
+    use {super::*, tandem_fence::kv::Compare};
 
     fn put(key: &str, value: &str) -> Op {
         Op::Put { key: key.into(), value: value.into() }
