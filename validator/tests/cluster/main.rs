@@ -15,6 +15,7 @@ mod machines;
 mod new_gates;
 mod notify;
 mod operator;
+mod ownership;
 mod partition;
 mod ports;
 mod power_cuts;

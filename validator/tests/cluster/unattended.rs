@@ -16,7 +16,7 @@ use {
 };
 
 /// The failover flags that `pair init` writes.
-const PAIR_FLAGS: &str = "--failback sticky --on-restart resume --on-identity-loss standby --on-store-loss standby";
+pub const PAIR_FLAGS: &str = "--failback sticky --on-restart resume --on-identity-loss standby --on-store-loss standby";
 
 #[test]
 fn the_last_owner_goes_on_without_automatic_failover() -> Result<(), Failure> {
