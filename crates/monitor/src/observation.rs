@@ -53,7 +53,7 @@ pub struct OwnerEvidence {
     pub release: Option<ReleaseCause>,
     /// Whether the owner's heartbeats have stopped, regardless of this machine's hold-down and priority.
     pub is_dead: bool,
-    /// When this machine last saw a new write of the owner, other than its claim.
+    /// When this machine last saw a new write of the owner, once it has seen that the owner runs.
     pub heard_at: Option<MonoTime>,
     /// The revision of the owner's heartbeat at the latest probe.
     pub last_heartbeat: Revision,

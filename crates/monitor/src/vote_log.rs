@@ -63,7 +63,7 @@ pub struct VoteLog {
     uncounted_slot: Slot,
     /// The number of latest blocks in a row without a vote, or at least `OUTAGE_BLOCKS` in a known outage.
     gap: usize,
-    /// The blocks of about the last ten minutes, and those of them without a vote. Outages are left out.
+    /// The blocks of about the last ten minutes, and those of them from which a single leader left the vote out.
     usual: (usize, usize),
     /// For each leader whose latest blocks have no reward, their number and the newest one's slot.
     omissions: BTreeMap<Pubkey, (usize, Slot)>,
@@ -128,7 +128,9 @@ impl VoteLog {
     fn is_owners_fault<'a>(&self, missing: impl Iterator<Item = &'a BlockSample> + Clone) -> bool {
         // Under Tower BFT a block without a vote is common, and the next vote makes up for it.
         let is_alpenglow = self.newest.is_some_and(|block| block.is_alpenglow);
-        let rate = if is_alpenglow { self.usual.1 as f64 / self.usual.0.max(1) as f64 } else { 0.0 };
+        // One window without a vote is not yet a habit of the cluster.
+        let rate =
+            if is_alpenglow { self.usual.1.saturating_sub(WINDOW) as f64 / self.usual.0.max(1) as f64 } else { 0.0 };
         let most = BLOCKS_KEPT / WINDOW;
         let windows = (LEADERS_MIN..most).find(|windows| rate.powi(*windows as i32) <= CHANCE_MAX).unwrap_or(most);
         let all: BTreeSet<_> = self.blocks.iter().map(|block| block.leader).collect();
@@ -263,8 +265,8 @@ mod tests {
             ("AbAAcAbAcAcA", false, "CB"),
             ("AbAAbAB", false, ""),
             // Where misses are usual, three windows in a row are chance.
-            ("ABxCDEFGHIJxyz", false, "X"),
-            ("ABxCDEFGHIJabcdefgh", true, ""),
+            ("ABxCDEwFGHIJxyz", false, "X"),
+            ("ABxCDEwFGHIJabcdefgh", true, ""),
         ] {
             let log = log_of(windows);
             let leaders: String = log.omitting_leaders().iter().map(|it| char::from(it.to_bytes()[0])).collect();

@@ -219,6 +219,8 @@ pub struct Observations {
     pub went_back: bool,
     pub claimed: Option<tandem_types::Term>,
     pub prepared: bool,
+    /// Whether an operator has given this process an unstaked key since its last claim.
+    pub is_silenced: bool,
 }
 
 impl Process {

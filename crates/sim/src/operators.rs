@@ -54,6 +54,7 @@ impl World {
         let request = process.role.next_request();
         process.requests.insert(request);
         process.seen.claim_out = false;
+        process.seen.is_silenced |= !contested;
         if require_tower && process.role.machine().role() == RoleState::Standby {
             process.seen.insists = Some(request);
         }

@@ -213,6 +213,7 @@ impl World {
                 if let Some(process) = self.process(node) {
                     (process.seen.claimed, process.seen.prepared, process.seen.source) =
                         (Some(claim.term), false, None);
+                    process.seen.is_silenced &= process.role.machine().is_standing_by();
                     process.seen.tip_at_answer = process.role.chain_status().tip;
                 }
                 self.role(node, |driver, now, io| driver.claimed(now, *claim, io));

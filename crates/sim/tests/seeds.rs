@@ -12,7 +12,7 @@ use {
     },
     tandem_sim::{
         Outcome,
-        Simulator::{self, Alpenglow, Maintenance, TowerBft, Unattended, Votor},
+        Simulator::{self, Alpenglow, Maintenance, Overlapping, OverlappingTowerBft, TowerBft, Unattended, Votor},
     },
 };
 
@@ -138,6 +138,14 @@ fn a_pair_that_nobody_watches_keeps_voting() {
 }
 
 #[test]
+fn a_pair_obeys_its_operator_and_votes_again_after_overlapping_faults() {
+    let mut happened = vec![("lasting faults", 30), ("pairs that voted unaided", 25), ("silences checked", 10)];
+    assert_sound(&run_all(OverlappingTowerBft, 60), &happened);
+    happened.extend([("changes of owner for lost rewards", 5), ("holds set or ended", 30), ("imports", 10)]);
+    assert_sound(&run_all(Overlapping, 300), &happened);
+}
+
+#[test]
 fn clusters_under_alpenglow_agree_and_go_on() {
     let happened = [
         ("blocks", 20_000),
@@ -173,7 +181,7 @@ fn the_same_seed_is_the_same_history() {
         assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");
         assert_ne!(one.trace, TowerBft.run(seed + 1000).trace, "seed {seed}");
     }
-    for simulator in [Votor, Alpenglow, Unattended] {
+    for simulator in [Votor, Alpenglow, Unattended, Overlapping] {
         for seed in 0..5 {
             let (one, two) = (simulator.run(seed), simulator.run(seed));
             assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");

@@ -26,8 +26,8 @@ pub(super) struct HeartbeatTimer {
     /// When a probe was last slow or failed.
     disturbed_at: Option<MonoTime>,
     failed_at: Option<MonoTime>,
-    /// Is false until the owner has written more than its claim.
-    has_heard: bool,
+    /// When the owner's first write after its claim was seen.
+    first_heard_at: Option<MonoTime>,
 }
 
 impl HeartbeatTimer {
@@ -46,13 +46,13 @@ impl HeartbeatTimer {
             store_answers: true,
             disturbed_at: None,
             failed_at: None,
-            has_heard: false,
+            first_heard_at: None,
         }
     }
 
     /// Notes a write of the owner.
     pub fn note_alive(&mut self, now: MonoTime) {
-        (self.heard_at, self.has_heard) = (self.heard_at.max(now), true);
+        (self.heard_at, self.first_heard_at) = (self.heard_at.max(now), self.first_heard_at.or(Some(now)));
         self.link_doubts = self.link_doubts.saturating_sub(1);
         self.restart(now);
     }
@@ -60,7 +60,7 @@ impl HeartbeatTimer {
     /// Notes the claim of a new owner.
     pub fn owner_changed(&mut self, now: MonoTime) {
         self.note_alive(now);
-        (self.has_heard, self.link_doubts) = (false, 0);
+        (self.first_heard_at, self.link_doubts) = (None, 0);
     }
 
     /// Notes whether the pair's link to the owner works. A dead owner's last writes may still arrive afterwards.
@@ -145,7 +145,7 @@ impl HeartbeatTimer {
         }
         let usual = turn + SILENCE_MIN + 3 * self.latency;
         let is_recovering = self.disturbed_at.is_some_and(|at| self.heard_at < at + RECOVERS_FOR);
-        if is_recovering || !self.has_heard { 2 * usual } else { usual }
+        if is_recovering || self.first_heard_at.is_none() { 2 * usual } else { usual }
     }
 
     /// Returns true if the confirmed silence has reached the threshold.
@@ -158,9 +158,10 @@ impl HeartbeatTimer {
         self.counted() >= self.threshold(Duration::ZERO)
     }
 
-    /// Returns when the owner's newest write after its claim was seen.
+    /// Returns when the owner's newest write was seen. One burst proves nothing, because etcd can apply the last writes
+    /// of a dead process late.
     pub fn heard_at(&self) -> Option<MonoTime> {
-        self.has_heard.then_some(self.heard_at)
+        (self.heard_at.since(self.first_heard_at?) >= LATE_AFTER).then_some(self.heard_at)
     }
 
     /// Returns true if probes show that the store works, so that a late heartbeat is the owner's own fault.
