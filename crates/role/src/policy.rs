@@ -166,7 +166,7 @@ fn fail_over(situation: &Situation<'_>, directives: &Directives, seen: &OwnerEvi
         (_, Released | Dead) if matches!(situation.owner, Owner::ThisProcess(..)) => {
             claim(OWN_FAILURE_DELAY, Reason::OwnerGaveUp)
         }
-        (Some(Failure), Released) => claim(Duration::ZERO, Reason::OwnerGaveUp),
+        (Some(Failure), Released | Dead) => claim(Duration::ZERO, Reason::OwnerGaveUp),
         (Some(Handover | Failback), Released) => claim(RESUME_AFTER + resume_delay(latency), Reason::OwnerGaveUp),
         (Some(_), _) | (None, Works | Released) => Decision::Wait(Wait::OwnerWorks),
         (None, VotesWithoutStore) => Decision::Wait(Wait::VotesArrive),

@@ -7,7 +7,7 @@ use {
 };
 
 /// The most lines that each crate may have, with comments and blank lines but without tests.
-const LINES_MAX: &[(&str, usize)] = &[(KERNEL, 3_000)];
+const LINES_MAX: &[(&str, usize)] = &[(KERNEL, 3_000), ("crates/role", 2_800)];
 
 const KERNEL: &str = "crates/fence";
 const KERNEL_DEPENDENCIES: &[&str] =

@@ -1,5 +1,8 @@
 //! Describes what a takeover would do, for `failover plan` and the node's status. Nothing here changes state.
 
+#[cfg(test)]
+mod tests;
+
 use {super::RoleDriver, std::time::Duration, tandem_coordination::facts::StoreFacts, tandem_monitor::chain::Candidate,
 tandem_role::{event::{RefusalKind, RoleRefusal, RoleState}, machine::RECOVER}, tandem_types::{Pubkey, Slot}};
 

@@ -8,6 +8,7 @@ use {
     tandem_fence::{kv::Versioned, records::Record},
 };
 
+const STANDBY: InstanceId = InstanceId([9; 16]);
 const SLOT_MS: u64 = 200;
 /// The hold-down is over by then.
 const START: u64 = 20_000;
@@ -50,7 +51,7 @@ impl Model {
     /// Returns a model whose owner has been healthy until `START`.
     fn new(call_ms: u64) -> Self {
         let mut model = Self {
-            monitor: Monitor::new(AutoConfig::of_priority(PRIORITY_MAX), at(0)),
+            monitor: Monitor::new(STANDBY, Duration::ZERO, at(0)),
             votes: VoteLog::default(),
             now: 0,
             call_ms,
@@ -140,14 +141,13 @@ impl Model {
         let last_vote = (0..=tip.saturating_sub(8)).rev().find(is_rewarded);
         if ms == tip * SLOT_MS {
             let has_vote = last_vote == tip.checked_sub(8);
-            self.votes.note(BlockSample {
-                slot: tip,
-                is_own: false,
-                has_vote,
-                last_vote,
-                is_alpenglow: true,
-                can_count: true,
-            });
+            let leader = tandem_types::Pubkey::new_from_array([(tip / 4 % 16) as u8; 32]);
+            let block = BlockSample { slot: tip, leader, has_vote, last_vote, ..Default::default() };
+            let block = BlockSample { is_rewarded: Some(has_vote), is_alpenglow: true, can_count: true, ..block };
+            if !self.monitor.note_block(&block) && !has_vote {
+                self.votes.note_outage();
+            }
+            self.votes.note(block);
         }
         let stands_still = ms.saturating_sub(self.halts_at) >= 15_000;
         let chain = ChainStatus {
@@ -180,8 +180,8 @@ impl Model {
         self.monitor.note_read(at(self.now), &self.pulse());
     }
 
-    fn observation(&self) -> Option<Observation> {
-        self.monitor.observe(at(self.now), false, false).map(|(_, seen)| seen)
+    fn observation(&self) -> Option<OwnerEvidence> {
+        self.monitor.observe(at(self.now))| seen)
     }
 }
 
@@ -352,7 +352,7 @@ fn lost_blocks_are_not_held_against_the_owner_after_an_outage() {
 
 #[test]
 fn a_probe_that_has_waited_for_an_outage_excuses_lost_blocks_too() {
-    let mut silence = Silence::new(Duration::ZERO, at(0));
+    let mut silence = HeartbeatTimer::new(Duration::ZERO, at(0));
     silence.answered(at(250), at(260));
     assert!(!silence.failed_lately(at(260)));
     silence.answered(at(350), at(1_350));
@@ -364,19 +364,31 @@ fn a_new_process_gives_an_owner_that_it_has_never_heard_ten_seconds() {
     let mut model = Model::new(10);
     model.kill();
     model.run(3_000);
-    model.monitor = Monitor::new(AutoConfig::of_priority(PRIORITY_MAX), at(model.now));
+    model.monitor = Monitor::new(STANDBY, Duration::ZERO, at(model.now));
     assert_eq!(model.run(20_000), Some((10_000, Condition::Dead)));
 }
 
 #[test]
 fn the_budget_counts_each_owner_once_and_forgets_a_failover_that_was_handed_back() {
-    let mut monitor = Monitor::new(AutoConfig::of_priority(PRIORITY_MAX), at(0));
-    for (term, condition) in [(1, Condition::LosesBlocks), (1, Condition::LosesBlocks), (3, Condition::Dead)] {
-        monitor.note_promotion(at(0), &Observation::example(Term(term), condition));
-    }
-    assert_eq!([0, 3_600_000].map(|ms| monitor.promotions_left(at(ms))), [1, 3]);
-    (0..2).for_each(|_| monitor.note_handback());
-    assert_eq!(monitor.promotions_left(at(0)), 2);
+    let mut model = Model::new(10);
+    (0..2).for_each(|_| model.monitor.note_promotion(at(START)));
+    model.change_owner();
+    model.kill();
+    assert_eq!(model.finds(2_000), Some(Condition::Dead));
+    model.monitor.note_promotion(at(model.now));
+    assert_eq!([0, 3_600_000].map(|ms| model.monitor.promotions_left(at(model.now + ms))), [1, 3]);
+    (0..2).for_each(|_| model.monitor.note_handback());
+    assert_eq!(model.monitor.promotions_left(at(model.now)), 2);
+}
+
+#[test]
+fn a_death_is_reported_regardless_of_the_hold_down_and_the_priority() {
+    let mut model = Model::new(10);
+    assert!(model.observation().unwrap().heard_at.is_some());
+    model.kill();
+    model.monitor = Monitor::new(STANDBY, AutoConfig::of_priority(1).turn, at(model.now));
+    assert_eq!(model.run(2_200), None);
+    assert_eq!(model.observation().map(|seen| (seen.is_dead, seen.heard_at)), Some((true, None)));
 }
 
 #[test]

@@ -4,6 +4,8 @@
 use {
     super::*,
     tandem_coordination::directives::{Authority, ClaimOptions},
+    tandem_fence::kv::Revision,
+    tandem_monitor::owner::HEARTBEAT_EVERY,
 };
 
 /// One attempt to claim the identity.
@@ -20,6 +22,8 @@ pub(super) struct Attempt {
     /// The term that the attempt found, and whether its claim is a planned handover.
     term_seen: Term,
     pub is_handover: bool,
+    /// The revisions of the owner record and of the directives that the attempt's last write has compared.
+    basis: (Revision, Revision),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,9 +41,9 @@ impl Machine {
     pub(super) fn begin_attempt(&mut self, identity: Pubkey, reason: Option<Reason>, is_current: bool) {
         let previous = self.identity.filter(|previous| *previous != identity);
         self.open_store_of(identity);
-        let (step, term_seen, is_handover) = (Step::Reading, Term(0), false);
-        self.state =
-            State::Attempt(Attempt { identity, previous, reason, step, deadline: None, term_seen, is_handover });
+        let (step, deadline, term_seen, is_handover) = (Step::Reading, None, Term(0), false);
+        let attempt = Attempt { identity, previous, reason, step, deadline, term_seen, is_handover, basis: (0, 0) };
+        self.state = State::Attempt(attempt);
         if is_current { self.attempt_read() } else { self.read_store() }
     }
 
@@ -70,7 +74,8 @@ impl Machine {
         };
         // A dead owner's last block may never come, so the wait for it is short.
         let deadline = Some(self.now + self.config.intent_deadline / 4);
-        self.state = State::Attempt(Attempt { step: Step::Replaying, deadline, term_seen: term, ..attempt });
+        let basis = (facts.owner_revision, facts.directives_revision);
+        self.state = State::Attempt(Attempt { step: Step::Replaying, deadline, term_seen: term, basis, ..attempt });
         if !is_planned || self.config.intent_deadline.is_zero() {
             self.claim(false);
         }
@@ -105,9 +110,14 @@ impl Machine {
     }
 
     pub(super) fn intent_written(&mut self) {
-        if let State::Attempt(attempt @ Attempt { step: Step::Asking, .. }) = &mut self.state {
-            (attempt.step, attempt.deadline) = (Step::AwaitingRelease, Some(self.now + self.config.intent_deadline));
-        }
+        let State::Attempt(attempt @ Attempt { step: Step::Asking, .. }) = &mut self.state else { return };
+        // The monitor would never end the wait for such an owner, so one without a heartbeat gets little time.
+        let is_absent = |facts: &StoreFacts| facts.beat == 0 && facts.owner.iter().any(standby::is_unmonitored);
+        let wait = match &self.store.facts {
+            Some((facts, _)) if is_absent(facts) => HEARTBEAT_EVERY + 4 * self.observed.latency,
+            _ => self.config.intent_deadline,
+        };
+        (attempt.step, attempt.deadline) = (Step::AwaitingRelease, Some(self.now + wait));
     }
 
     /// Claims the identity, unless a wait has left this node unable to vote, or an operator has objected meanwhile.
@@ -126,15 +136,17 @@ impl Machine {
         };
         claim.options.handover = is_handover.then(|| (cause, claim.reason.clone()));
         self.out.push(Effect::Claim(claim));
-        self.state = State::Attempt(Attempt { step: Step::Claiming, deadline: None, is_handover, ..attempt });
+        let basis = (facts.owner_revision, facts.directives_revision);
+        self.state = State::Attempt(Attempt { step: Step::Claiming, deadline: None, is_handover, basis, ..attempt });
     }
 
     /// Builds a claim that fails if the owner or the directives differ from `facts`.
     pub(super) fn claim_order(&self, facts: &StoreFacts, reason: Option<Reason>) -> ClaimOrder {
         let owner = facts.owner.as_ref();
         let is_asked = reason.is_none_or(|it| it == Reason::Restart && self.config.on_restart == OnRestart::ByRole);
-        // An owner that was judged quickly, because it is gone from the pair's link, can still prove that it lives.
-        let suspect = reason.and(owner).and_then(|it| self.evidence(it)).filter(|it| it.is_dead && it.is_link_lost);
+        // A successor, or an owner that was judged quickly because the pair's link is lost, can still prove it lives.
+        let dead = reason.and(owner).and_then(|it| self.evidence(it)).filter(|it| it.is_dead);
+        let suspect = dead.filter(|it| it.is_link_lost || reason == Some(Reason::HandoverFailed));
         ClaimOrder {
             owner_revision: facts.owner_revision,
             term_seen: owner.map_or(Term(0), |owner| owner.term),
@@ -154,13 +166,12 @@ impl Machine {
         let facts = self.remember(stored);
         let State::Attempt(attempt @ Attempt { step: Step::Claiming | Step::Asking, .. }) = self.state else { return };
         self.note_silence(&facts);
-        let Some((before, known_vote)) = self.store.facts.take() else {
-            return self.fail_attempt(taken_meanwhile(&facts));
-        };
-        self.store.facts = Some((facts.clone(), known_vote));
+        self.store.facts = Some((facts.clone(), self.store.facts.take().and_then(|(_, known_vote)| known_vote)));
         // The decision is made again if the identity has become free, or if only the directives have changed.
-        let is_free = facts.owner != before.owner && self.other_owner(&facts).is_none();
-        if !is_free && (facts.owner != before.owner || facts.directives_revision == before.directives_revision) {
+        let term = facts.owner.as_ref().map_or(Term(0), |owner| owner.term);
+        let has_owner_changed = (term, facts.owner_revision) != (attempt.term_seen, attempt.basis.0);
+        let is_taken = has_owner_changed && self.other_owner(&facts).is_some();
+        if is_taken || !has_owner_changed && facts.directives_revision == attempt.basis.1 {
             return self.fail_attempt(taken_meanwhile(&facts));
         }
         self.state = State::Attempt(Attempt { step: Step::Reading, ..attempt });

@@ -37,7 +37,7 @@ impl Machine {
         self.commands.answer_by = self.commands.answer_by.or(self.answer_deadline());
     }
 
-    fn answer_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn answer_deadline(&self) -> Option<MonoTime> {
         (!self.config.store_is_exclusive).then(|| self.now + self.config.store_timeout + 4 * self.observed.latency)
     }
 

@@ -1,7 +1,7 @@
 //! Handles `set-identity` to an unstaked key. This machine stops at once, but the command succeeds only when the store
 //! has the silence, because only then does it bind the other machines. It changes nothing beside a living owner.
 
-use {super::*, tandem_fence::agave_keys::is_agave};
+use super::*;
 
 /// An operator's silence that this node has yet to record or confirm. The policy claims nothing meanwhile.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,11 @@ impl Machine {
     pub(super) fn begin_silence(&mut self, key: Pubkey) {
         let reason = format!("an operator set the identity to {key}");
         let overruled = RefusalKind::TakenMeanwhile.because(&reason, step_down::ASK_AGAIN);
-        let was_owner = self.is_last_owner() && self.store.successor.take().is_none();
+        let is_replaced = self.term().is_some_and(|term| term < self.store.newest_owner.0);
+        let was_owner = self.is_last_owner() && self.store.successor.take().is_none() && !is_replaced;
+        // A repeated command shares the first one's answer, and so must not change it.
+        let first = self.commands.silence.filter(|_| !self.commands.waiting.is_empty());
+        let was_owner = first.map_or(was_owner, |first| first.was_owner);
         let name = if key == self.standby_identity { NodeIdentity::Standby } else { NodeIdentity::StandbyAs(key) };
         self.fail_attempt(overruled.clone());
         self.answer_takeover(Err(overruled.clone()));
@@ -70,17 +74,12 @@ impl Machine {
         let mut claim = self.claim_order(facts, None);
         if let Some(owner) = self.other_owner(facts) {
             let (host, seen) = (owner.host.clone(), self.evidence(owner));
-            // The monitor cannot watch agave or another identity's owner, so those count as alive.
-            if is_agave(owner)
-                || owner.moved_to.is_some()
-                || seen.is_some_and(|it| it.heard_at > Some(silence.asked_at))
-            {
-                self.answer(
-                    &match silence.was_owner && legacy::handover_cause(owner) != Some(ReleaseCause::Handover) {
-                        true => Err(unrecorded(&format!("{host} has taken over before the vote store recorded that"))),
-                        false => Ok(HandoverReport { other_owner: Some(host), ..self.report(facts.last_vote) }),
-                    },
-                );
+            if standby::is_unmonitored(owner) || seen.is_some_and(|it| it.heard_at > Some(silence.asked_at)) {
+                let outcome = match silence.was_owner && legacy::handover_cause(owner) != Some(ReleaseCause::Handover) {
+                    true => Err(unrecorded(&format!("{host} has taken over before the vote store recorded that"))),
+                    false => Ok(HandoverReport { other_owner: Some(host), ..self.report(facts.last_vote) }),
+                };
+                self.answer(&outcome);
                 return None;
             }
             let Some(dead) = seen.filter(|seen| seen.is_dead) else { return Some(silence) };
@@ -102,10 +101,11 @@ impl Machine {
     pub(super) fn note_silence(&mut self, facts: &StoreFacts) {
         let silence = facts.directives.as_ref().ok().and_then(|directives| directives.silence.as_ref());
         let first = *self.store.first_silence.get_or_insert(silence.map(|silence| silence.id));
-        // The first read can come minutes after the start, so the wall clock decides for that time.
-        let age = silence.and_then(|silence| self.observed.wall_clock.0.checked_sub(silence.at.0));
-        self.is_starting &=
-            silence.is_none_or(|it| Some(it.id) == first) && age.is_none_or(|ms| ms >= self.now.as_millis());
+        // The first read can come minutes after the start, so the wall clock decides for that time. Clocks differ a
+        // little, so only a date that is far ahead comes from a wrong one.
+        let (clock, skew_max) = (self.observed.wall_clock.0, self.config.store_timeout.as_millis() as u64);
+        let since_start = clock.saturating_sub(self.now.as_millis()) + 1..=clock.saturating_add(skew_max);
+        self.is_starting &= silence.is_none_or(|it| Some(it.id) == first && !since_start.contains(&it.at.0));
     }
 }
 

@@ -23,7 +23,9 @@ impl Machine {
             Decision::Wait(_) if must_report => Reason::Restart,
             Decision::Wait(_) => return self.is_starting &= !is_fresh,
         };
-        let (candidate, is_distrusted) = (self.chain.candidate, self.quarantine().is_some() && !must_report);
+        // A start goes on to its attempt, so that a quarantine ends it.
+        let is_distrusted = self.quarantine().is_some() && reason != Reason::Restart;
+        let candidate = self.chain.candidate;
         if self.observed.lacks_identity_key || is_distrusted || !self.is_caught_up() {
             return;
         }
@@ -92,8 +94,10 @@ impl Machine {
     }
 
     pub(super) fn poll_store(&mut self) {
-        if !self.watches_owner() || self.store.is_reading || self.store.is_opening {
+        if !self.watches_owner() || self.store.is_opening {
             return self.store.poll_at = None;
+        } else if self.store.is_reading {
+            return;
         }
         // The watch reports a release. A poll that is in flight then delays the claim, so a slow store gets fewer.
         let interval = match self.state {
@@ -101,7 +105,8 @@ impl Machine {
             _ if self.store.successor.is_some() || self.commands.answer_by.is_some() => 4 * self.config.release_poll,
             _ => self.config.standby_poll,
         };
-        if self.now >= *self.store.poll_at.get_or_insert(self.now + interval) {
+        self.store.poll_at = self.store.poll_at.into_iter().chain([self.now + interval]).min();
+        if self.store.poll_at <= Some(self.now) {
             self.read_store();
         }
     }
@@ -113,7 +118,8 @@ impl Machine {
             return self.open_store_of(identity);
         }
         let read = ReadId(self.store.read.0.0 + 1);
-        (self.store.read, self.store.is_reading, self.store.poll_at) = ((read, self.newest_known_vote()), true, None);
+        (self.store.read, self.store.is_reading) = ((read, self.newest_known_vote()), true);
+        self.store.poll_at = Some(self.now + self.config.standby_poll);
         self.out.push(Effect::ReadStore { read });
     }
 
@@ -144,8 +150,8 @@ impl Machine {
         match owner {
             Some(new) if self.term().is_some_and(|term| new.term > term) => self.fenced(owner, &describe_owner(owner)),
             Some(new) => self.note_owner((new.term, new.released)),
-            None if self.role() == RoleState::Active || self.store.poll_at.is_some() => self.read_store(),
-            None => {}
+            None if self.role() == RoleState::Active => self.read_store(),
+            None => self.store.poll_at = Some(self.now),
         }
     }
 
@@ -168,4 +174,9 @@ impl Machine {
             self.enter(State::Standby, why);
         }
     }
+}
+
+/// Returns true for agave and for the owner of another identity, whose heartbeats the monitor cannot see.
+pub(super) fn is_unmonitored(owner: &OwnerRecord) -> bool {
+    tandem_fence::agave_keys::is_agave(owner) || owner.moved_to.is_some()
 }

@@ -222,8 +222,13 @@ impl Machine {
             } else if let NodeIdentity::StandbyAs(key) = name {
                 self.standby_identity = key;
             }
-            (self.store.last_term, self.store.facts) = (Some((down.term, down.interruption, self.now)), None);
+            self.store.last_term = Some((down.term, down.interruption, self.now));
+            self.store.facts.take_if(|(facts, _)| facts.owner.as_ref().is_none_or(|owner| owner.term <= down.term));
             self.store.failures += u32::from(matches!(down.interruption, Interruption::Failed(_)));
+            if down.is_handed_over {
+                // A command that has waited for the last blocks still gets its full time for the store.
+                self.commands.answer_by = self.commands.answer_by.and(self.answer_deadline());
+            }
             self.enter(State::Standby, "standing by");
         }
         refusal.into_iter().for_each(|refusal| self.answer_takeover(Err(refusal)));

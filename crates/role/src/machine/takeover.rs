@@ -215,7 +215,7 @@ impl Machine {
     /// Unlocks the keys. In a cluster restart, gossip shows the identity earlier, so that others can count its stake.
     fn activate(&mut self) {
         let State::Takeover(takeover) = &self.state else { return };
-        if !takeover.is_in_gossip || self.chain.awaits_others {
+        if !takeover.is_in_gossip || self.chain.awaits_others || takeover.foreign_vote.is_some() {
             return;
         }
         let Takeover { term, last_vote, leads_after, source, .. } = *takeover;

@@ -1,8 +1,11 @@
-//! Each transition of the machine, as text. `text.rs` reads it, `states.rs` has the states that many begin in.
+//! Tests the role machine with cases in text form. `text.rs` runs them, and `states.rs` has their common beginnings.
 
 mod account;
 mod automatic;
+mod directives;
 mod fitness;
+mod last_owner;
+mod silence;
 mod handover;
 mod leaving;
 mod order;
@@ -13,5 +16,5 @@ mod states;
 mod takeover;
 mod text;
 mod trust;
-mod turn;
+mod store_change;
 mod twin;

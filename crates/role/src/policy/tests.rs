@@ -3,11 +3,12 @@ use {
     crate::config::OnLoss,
     Decision::{Ask, Claim},
     ReleaseCause::{Exit, Failure, Handover, Operator, Silence},
-    tandem_types::Term,
+    tandem_coordination::{directives::Command, hints::HoldRecord},
+    tandem_types::{Term, UnixMillis},
 };
 
-const OTHER: Owner = Owner::Other { has_same_name: false, preference: Preference::Secondary };
-const CONDITIONS: [Condition; 8] = [
+const OTHER: Owner = Owner::Other(Preference::Secondary);
+const CONDITIONS: [Condition; 9] = [
     Condition::Unknown,
     Condition::Works,
     Condition::Released,
@@ -15,26 +16,9 @@ const CONDITIONS: [Condition; 8] = [
     Condition::VotesWithoutStore,
     Condition::Behind,
     Condition::LosesVotes,
+    Condition::LosesRewards,
     Condition::LosesBlocks,
 ];
-
-impl Observation {
-    pub(crate) fn example(term: Term, condition: Condition) -> Self {
-        Self {
-            term,
-            condition,
-            lasted: Duration::ZERO,
-            release: None,
-            last_heartbeat: None,
-            failed_terms: 0,
-            promotions_left: 3,
-            turn: Duration::ZERO,
-            store_answers: true,
-            is_held: false,
-            is_unfit: false,
-        }
-    }
-}
 
 fn config(role: ConfiguredRole, on_restart: OnRestart) -> Config {
     Config {
@@ -44,6 +28,8 @@ fn config(role: ConfiguredRole, on_restart: OnRestart) -> Config {
         on_restart,
         on_identity_loss: OnLoss::Standby,
         on_store_loss: OnLoss::Standby,
+        is_self_restart: false,
+        exit_timeout: None,
         require_tower: false,
         adopt_chain_tower: false,
         store_is_exclusive: false,
@@ -59,13 +45,51 @@ fn config(role: ConfiguredRole, on_restart: OnRestart) -> Config {
     }
 }
 
-fn standby(owner: Owner, release: Option<ReleaseCause>, seen: Observation) -> Decision {
-    let config = &config(ConfiguredRole::Secondary, OnRestart::Resume);
-    decide(&Situation { config, owner, release, is_starting: false, latency: Duration::ZERO, observed: Some(seen) })
+/// The inputs of one decision.
+#[derive(Clone)]
+struct Case {
+    config: Config,
+    is_starting: bool,
+    hold: Option<HoldRecord>,
+    observed: Observation,
 }
 
-fn seen(condition: Condition) -> Observation {
-    Observation::example(Term(1), condition)
+impl Case {
+    /// Decides with the directive that `release` leaves in the store.
+    fn decide(&self, owner: Owner, release: Option<ReleaseCause>) -> Decision {
+        let Self { ref config, is_starting, observed, .. } = *self;
+        let command = |cause| (release == Some(cause)).then(|| Command { by: "beta".into(), at: UnixMillis(0), id: 1 });
+        let (silence, exit) = (command(Silence), command(Exit));
+        let directives = Directives { silence, exit, hold: self.hold.clone(), is_sealed: false };
+        let situation = Situation { config, owner, release, directives: Some(&directives), is_starting, observed };
+        assert_eq!(decide(&Situation { directives: None, ..situation }), Decision::Wait(Wait::Unreadable));
+        decide(&situation)
+    }
+
+    fn unfit(self) -> Self {
+        Self { observed: Observation { is_unfit: true, ..self.observed }, ..self }
+    }
+}
+
+fn starting(config: Config) -> Case {
+    Case { config, is_starting: true, hold: None, observed: Observation::default() }
+}
+
+fn standby(seen: OwnerEvidence) -> Case {
+    let observed = Observation { owner: Some(seen), turn: Some(Duration::ZERO), ..Observation::default() };
+    Case { is_starting: false, observed, ..starting(config(ConfiguredRole::Secondary, OnRestart::Resume)) }
+}
+
+/// Returns the evidence about an owner that has been in `condition` for `seconds`.
+fn seen(condition: Condition, seconds: u64) -> OwnerEvidence {
+    OwnerEvidence {
+        term: Term(1), condition, lasted: Duration::from_secs(seconds), release: None, is_dead: condition == Condition::Dead,
+        heard_at: None, last_heartbeat: 0, is_link_lost: false, failed_terms: 0, promotions_left: 3, store_answers: true,
+    }
+}
+
+fn delay(seconds: u64) -> Decision {
+    Decision::Wait(Wait::Delay(Duration::from_secs(seconds)))
 }
 
 fn acts(decision: Decision) -> bool {
@@ -73,7 +97,7 @@ fn acts(decision: Decision) -> bool {
 }
 
 #[test]
-fn who_claims_at_its_start() {
+fn a_start_claims_according_to_the_role_and_on_restart() {
     // The columns are a primary and a secondary with `by-role`, and then with `resume`.
     for (owner, release, expected) in [
         (Owner::Nobody, None, [true, false, true, false]),
@@ -83,14 +107,13 @@ fn who_claims_at_its_start() {
         (Owner::EarlierRun, Some(Handover), [true, false, true, true]),
         (Owner::EarlierRun, Some(Silence), [true, false, false, false]),
         (Owner::EarlierRun, Some(Operator), [true, false, true, false]),
+        (Owner::Namesake, None, [false, false, false, false]),
         (OTHER, Some(Exit), [true, false, true, false]),
         (OTHER, Some(Silence), [true, false, false, false]),
     ] {
         let claims = [OnRestart::ByRole, OnRestart::Resume].map(|on_restart| {
             [ConfiguredRole::Primary, ConfiguredRole::Secondary].map(|role| {
-                let (config, latency) = (&config(role, on_restart), Duration::ZERO);
-                let situation = Situation { config, owner, release, is_starting: true, latency, observed: None };
-                decide(&situation) == Claim(Reason::Restart)
+                starting(config(role, on_restart)).decide(owner, release) == Claim(Reason::Restart)
             })
         });
         assert_eq!(claims.concat(), expected, "{owner:?} {release:?}");
@@ -99,7 +122,7 @@ fn who_claims_at_its_start() {
 
 #[test]
 fn nothing_but_an_operator_or_the_store_keeps_a_standby_from_an_identity_that_does_not_vote() {
-    let own = Owner::ThisProcess(Interruption::SteppedDown(Failure), Duration::from_secs(10));
+    let own = Owner::ThisProcess(Interruption::Stopped, Duration::from_secs(10));
     for owner in [OTHER, Owner::EarlierRun, own] {
         for (release, condition) in [
             (None, Condition::Dead),
@@ -109,11 +132,13 @@ fn nothing_but_an_operator_or_the_store_keeps_a_standby_from_an_identity_that_do
             (Some(Handover), Condition::Released),
             (Some(ReleaseCause::Failback), Condition::Released),
         ] {
-            let (lasted, failed_terms) = (Duration::from_secs(33), u32::MAX);
-            let worst = Observation { lasted, failed_terms, promotions_left: 0, is_unfit: true, ..seen(condition) };
-            assert!(acts(standby(owner, release, worst)), "{owner:?} {release:?} {condition:?}");
-            assert!(!acts(standby(owner, release, Observation { is_held: true, ..worst })));
-            assert!(!acts(standby(owner, release, Observation { store_answers: false, ..worst })));
+            let worst = OwnerEvidence { failed_terms: u32::MAX, promotions_left: 0, ..seen(condition, 33) };
+            assert!(acts(standby(worst).unfit().decide(owner, release)), "{owner:?} {release:?} {condition:?}");
+            assert!(!acts(standby(OwnerEvidence { store_answers: false, ..worst }).decide(owner, release)));
+            for (until, has_expired) in [(None, false), (Some(UnixMillis(1)), false), (Some(UnixMillis(0)), true)] {
+                let hold = Some(HoldRecord { until, ..HoldRecord::unreadable() });
+                assert_eq!(acts(Case { hold, ..standby(worst) }.decide(owner, release)), has_expired);
+            }
         }
     }
 }
@@ -121,33 +146,84 @@ fn nothing_but_an_operator_or_the_store_keeps_a_standby_from_an_identity_that_do
 #[test]
 fn an_operators_exit_or_silence_never_promotes_a_standby() {
     for condition in CONDITIONS {
-        let seen = Observation { lasted: Duration::MAX, ..seen(condition) };
+        let case = standby(seen(condition, u64::MAX));
         for release in [Operator, Exit, Silence] {
-            assert_eq!(standby(OTHER, Some(release), seen), Decision::Wait(Wait::Silenced));
+            assert_eq!(case.decide(OTHER, Some(release)), Decision::Wait(Wait::Silenced));
         }
-        let unrecorded = Owner::ThisProcess(Interruption::SteppedDown(Silence), Duration::MAX);
-        assert_eq!(standby(unrecorded, None, seen), Decision::Wait(Wait::Silenced));
+        for why in [Interruption::Stopped, Interruption::HandedOver, Interruption::Failed(0)] {
+            let owner = Owner::ThisProcess(why, Duration::MAX);
+            assert_eq!(case.decide(owner, Some(Silence)), Decision::Wait(Wait::Silenced));
+        }
     }
 }
 
 #[test]
-fn an_owner_that_votes_is_replaced_only_for_lost_blocks_by_a_fit_standby_with_a_budget() {
-    let blocks = seen(Condition::LosesBlocks);
-    assert_eq!(standby(OTHER, None, blocks), Ask(Reason::OwnerUnhealthy));
-    for (seen, wait) in [
-        (Observation { is_unfit: true, ..blocks }, Wait::BothUnfit),
-        (Observation { promotions_left: 0, ..blocks }, Wait::BudgetSpent),
-        (seen(Condition::Works), Wait::OwnerWorks),
-        (seen(Condition::VotesWithoutStore), Wait::VotesArrive),
+fn the_exit_timeout_limits_only_the_wait_after_an_exit() {
+    for (release, seconds, expected) in [
+        (Exit, 59, delay(1)),
+        (Exit, 60, Claim(Reason::OwnerNotBack)),
+        (Silence, 60, Decision::Wait(Wait::Silenced)),
+        (Operator, 60, Decision::Wait(Wait::Silenced)),
     ] {
-        assert_eq!(standby(OTHER, None, Observation { lasted: Duration::MAX, ..seen }), Decision::Wait(wait));
+        let mut case = standby(seen(Condition::Released, seconds));
+        case.config.exit_timeout = Some(Duration::from_secs(60));
+        assert_eq!(case.decide(OTHER, Some(release)), expected);
+    }
+}
+
+#[test]
+fn a_primary_that_restarts_itself_takes_nothing_from_another_machine_and_lifts_no_silence() {
+    let cases = [OnRestart::ByRole, OnRestart::Resume]
+        .map(|on_restart| starting(Config { is_self_restart: true, ..config(ConfiguredRole::Primary, on_restart) }));
+    for (owner, release, claims) in [
+        (Owner::Nobody, None, [true, true]),
+        (Owner::EarlierRun, None, [false, true]),
+        (Owner::EarlierRun, Some(Silence), [false, false]),
+        (OTHER, Some(Exit), [false, false]),
+        (OTHER, None, [false, false]),
+    ] {
+        assert_eq!(cases.each_ref().map(|case| acts(case.decide(owner, release))), claims, "{owner:?} {release:?}");
+    }
+}
+
+#[test]
+fn without_automatic_failover_only_the_last_owner_acts() {
+    let mut case = standby(seen(Condition::Dead, 60));
+    case.observed.turn = None;
+    let own = |why, seconds| Owner::ThisProcess(why, Duration::from_secs(seconds));
+    for (owner, expected) in [
+        (own(Interruption::Failed(0), 9), delay(1)),
+        (own(Interruption::Failed(0), 10), Claim(Reason::Retry)),
+        (own(Interruption::Failed(1), 0), delay(12)),
+        (own(Interruption::Failed(99), 0), delay(42)),
+        (own(Interruption::Stopped, 60), Decision::Wait(Wait::NotAutomatic)),
+        (Owner::Successor, Claim(Reason::HandoverFailed)),
+        (OTHER, Decision::Wait(Wait::NotAutomatic)),
+    ] {
+        assert_eq!([None, Some(Failure)].map(|release| case.decide(owner, release)), [expected; 2], "{owner:?}");
+    }
+}
+
+#[test]
+fn an_owner_that_votes_is_replaced_only_for_lost_blocks_or_rewards_by_a_fit_standby() {
+    let (blocks, rewards) = (seen(Condition::LosesBlocks, 0), seen(Condition::LosesRewards, 0));
+    for (case, expected) in [
+        (standby(blocks), Ask(Reason::OwnerUnhealthy)),
+        (standby(blocks).unfit(), Decision::Wait(Wait::BothUnfit)),
+        (standby(OwnerEvidence { promotions_left: 0, ..blocks }), Decision::Wait(Wait::BudgetSpent)),
+        (standby(OwnerEvidence { promotions_left: 0, ..rewards }), Ask(Reason::OwnerUnhealthy)),
+        (standby(rewards).unfit(), Decision::Wait(Wait::BothUnfit)),
+        (standby(seen(Condition::Works, u64::MAX)), Decision::Wait(Wait::OwnerWorks)),
+        (standby(seen(Condition::VotesWithoutStore, u64::MAX)), Decision::Wait(Wait::VotesArrive)),
+    ] {
+        assert_eq!(case.decide(OTHER, None), expected);
     }
 }
 
 #[test]
 fn machines_that_all_lose_their_votes_try_with_a_growing_delay() {
-    let after = |failed_terms| standby(OTHER, None, Observation { failed_terms, ..seen(Condition::LosesVotes) });
+    let lossy = seen(Condition::LosesVotes, 0);
+    let after = |failed_terms| standby(OwnerEvidence { failed_terms, ..lossy }).decide(OTHER, None);
     assert_eq!(after(0), Ask(Reason::OwnerUnhealthy));
-    let delays = [2, 4, 8, 16, 32, 32].map(|seconds| Decision::Wait(Wait::Delay(Duration::from_secs(seconds))));
-    assert_eq!([1, 2, 3, 4, 5, 6].map(after), delays);
+    assert_eq!([1, 2, 3, 4, 5, 6].map(after), [2, 4, 8, 16, 32, 32].map(delay));
 }

@@ -42,7 +42,7 @@ fn an_unhealthy_owner_is_asked_and_then_stands_by_instead_of_exiting() {
     check(
         "node secondary knows
          chain tip=100
-         promote term=1 unhealthy                         => read
+         observed auto term=1 unhealthy                         => read
          store owner=alpha term=1 rev=5 tower=98 beat=7   => intent alpha term=1 rev=5 2000ms",
     );
     active_primary(
@@ -91,7 +91,7 @@ fn a_restarted_secondary_resumes_only_its_own_term() {
 #[test]
 fn a_planned_handover_waits_longer_for_an_owner_when_the_store_is_far_away() {
     secondary(
-        "latency ms=160
+        "observed latency=160
          set-identity                                   => read
          store owner=alpha term=1 rev=5 tower=98 beat=7 => intent alpha term=1 rev=5 2000ms
          intent-written

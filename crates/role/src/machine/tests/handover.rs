@@ -142,7 +142,7 @@ fn a_dead_owner_is_replaced_without_a_read_unless_it_writes_a_heartbeat_first() 
                    chain tip=100
                    at 5000                                        => read
                    store owner=alpha term=1 rev=5 tower=98 beat=7
-                   promote term=1 beat=20                         => claim over term=1 rev=5 if beat=20";
+                   observed auto term=1 dead link-lost beat=20                         => claim over term=1 rev=5 if beat=20";
     check(&format!("{promote}\n claim-refused owner=alpha term=1 rev=5 tower=99 beat=21 => STANDBY->STANDBY"));
     check(&format!("{promote}\n claim-refused owner=alpha:silence term=1 rev=21 tower=99 => STANDBY->STANDBY"));
     check(&format!("{promote}\n claim-refused owner=alpha:failure term=1 rev=21 tower=99 => claim over term=1 rev=21"));
@@ -171,4 +171,29 @@ fn set_identity_without_a_quorum_fails_after_the_write_timeout_and_claims_nothin
          at 29000
          store owner=none  => claim over term=0 rev=0",
     );
+}
+
+#[test]
+fn a_claim_is_repeated_if_a_poll_has_shown_the_release_that_refuses_it() {
+    secondary(
+        "set-identity => read
+         store owner=alpha term=1 rev=5 => intent alpha term=1 rev=5 2000ms
+         intent-written
+         at 1950 => read
+         at 2000 => claim over term=1 rev=5
+         store owner=alpha:handover term=1 rev=9
+         claim-refused owner=alpha:handover term=1 rev=9 => claim over term=1 rev=9",
+    );
+}
+
+#[test]
+fn an_owner_that_the_monitor_cannot_watch_gets_the_full_deadline_only_if_it_has_a_heartbeat() {
+    for (beat, effect) in [(0, "claim over term=1 rev=5"), (7, "read")] {
+        secondary(&format!(
+            "set-identity => read
+             store owner=alpha term=1 rev=5 moved beat={beat} => intent alpha term=1 rev=5 2000ms
+             intent-written
+             at 150 => {effect}"
+        ));
+    }
 }

@@ -1,4 +1,4 @@
-//! Feeds events in random order, and lets the oracle in `text.rs` check the invariants.
+//! Feeds events in random order, and lets the oracle in `text/oracle.rs` check the invariants.
 
 use {super::text::run, proptest::prelude::*};
 
@@ -41,7 +41,20 @@ const LINES: &[&str] = &[
     "set-identity require-tower",
     "set-identity junk",
     "set-identity own-standby",
-    "promote term=1",
+    "observed auto term=1 dead",
+    "observed auto term=1 unhealthy heard",
+    "observed auto term=2 released lasted=60000",
+    "observed term=3 dead link-lost beat=4",
+    "observed term=5 heard",
+    "observed no-key latency=160",
+    "silence-written term=3",
+    "silence-failed",
+    "store owner=me:failure term=2 rev=9 tower=101",
+    "store owner=gamma:exit term=2 rev=9 tower=101",
+    "store owner=gamma:silence term=2 rev=9 tower=101",
+    "store owner=alpha term=1 rev=5 tower=101 unreadable",
+    "claim-refused owner=alpha term=1 rev=5 tower=101 directives=7 hold",
+    "override",
     "claimed term=1",
     "claimed term=2 tower=99 w=90",
     "claim-refused owner=alpha:released term=1 rev=6 tower=99",
@@ -85,6 +98,9 @@ const NODES: &[&str] = &[
     "node primary sticky loss-standby store-loss-standby",
     "node secondary loss-standby store-loss-standby",
     "node secondary knows loss-standby",
+    "node secondary knows resumes exit-timeout=60000 loss-standby store-loss-standby",
+    "node primary self-restart loss-standby",
+    "node primary file-store loss-standby",
 ];
 
 proptest! {

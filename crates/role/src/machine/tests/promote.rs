@@ -1,4 +1,4 @@
-//! Automatic failover, and the plan of a takeover.
+//! Tests automatic failover, and the safe slot that `failover recover` shows.
 
 use super::text::check;
 
@@ -7,29 +7,29 @@ fn a_silent_owner_is_claimed_over_without_being_asked() {
     check(
         "node secondary knows
          chain tip=100
-         promote term=1                            => read
+         observed auto term=1 dead                            => read
          store owner=alpha term=1 rev=5 tower=98   => claim over term=1 rev=5
          claimed term=2 tower=99 w=96              => STANDBY->ACQUIRED; adopt Store
          adopted vote=99 replayed                  => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
          speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2
-         promote term=1",
+         observed auto term=1 dead",
     );
 }
 
 #[test]
 fn automatic_failover_refuses_what_set_identity_refuses_and_never_ends_the_process() {
-    check("node secondary knows\n chain tip=100 behind=99\n promote term=1 => STANDBY->STANDBY");
-    check("node secondary knows\n chain tip=100\n promote term=1 no-voter => STANDBY->STANDBY");
-    check("node secondary\n chain tip=100 no-vote-account\n promote term=1");
+    check("node secondary knows\n chain tip=100 behind=99\n observed auto term=1 dead => STANDBY->STANDBY");
+    check("node secondary knows\n chain tip=100\n observed auto term=1 dead no-voter => STANDBY->STANDBY");
+    check("node secondary\n chain tip=100 no-vote-account\n observed auto term=1 dead");
     check(
-        "node secondary knows require-tower\n chain tip=100\n promote term=1 => read\n store owner=alpha term=1 rev=5 tower=none => STANDBY->STANDBY",
+        "node secondary knows require-tower\n chain tip=100\n observed auto term=1 dead => read\n store owner=alpha term=1 rev=5 tower=none => STANDBY->STANDBY",
     );
     // It is another owner by now than the silent one.
     check(
-        "node secondary knows\n chain tip=100\n promote term=1 => read\n store owner=gamma term=2 rev=5 tower=98 => STANDBY->STANDBY",
+        "node secondary knows\n chain tip=100\n observed auto term=1 dead => read\n store owner=gamma term=2 rev=5 tower=98 => STANDBY->STANDBY",
     );
     check(
-        "node secondary knows\n chain tip=100 vote=99\n promote term=1 => read\n store owner=alpha term=1 rev=5 tower=98 => STANDBY->STANDBY",
+        "node secondary knows\n chain tip=100 vote=99\n observed auto term=1 dead => read\n store owner=alpha term=1 rev=5 tower=98 => STANDBY->STANDBY",
     );
 }
 
@@ -38,15 +38,15 @@ fn a_failed_automatic_failover_can_be_tried_again() {
     check(
         "node secondary knows
          chain tip=100
-         promote term=1                            => read
+         observed auto term=1 dead                            => read
          unavailable                               => STANDBY->STANDBY
-         promote term=1                            => read
+         observed auto term=1 dead                            => read
          store owner=alpha term=1 rev=5 tower=98   => claim over term=1 rev=5
          claim-unavailable                         => STANDBY->STANDBY
-         promote term=1                            => claim over term=1 rev=5
+         observed auto term=1 dead                            => claim over term=1 rev=5
          # The owner woke up meanwhile, and an operator ran `validator exit`.
          claim-refused owner=alpha:exit term=1 rev=6 tower=99 => STANDBY->STANDBY
-         promote term=1                            => read
+         observed auto term=1 dead                            => read
          store owner=alpha:failure term=1 rev=6 tower=99 => claim over term=1 rev=6
          claim-refused owner=gamma term=2 rev=7    => STANDBY->STANDBY",
     );
@@ -58,7 +58,7 @@ fn a_sticky_primary_may_promote_itself_too() {
         "node primary sticky
          chain tip=100                                        => read
          store owner=beta:secondary term=4 rev=70 tower=99    => STANDBY->STANDBY
-         promote term=4                                       => claim over term=4 rev=70",
+         observed auto term=4 dead                                       => claim over term=4 rev=70",
     );
 }
 
@@ -68,41 +68,9 @@ fn a_promotion_while_something_else_is_under_way_is_nothing() {
         "node secondary knows
          chain tip=100
          set-identity                              => read
-         promote term=1
+         observed auto term=1 dead
          store owner=alpha term=1 rev=5 tower=98   => intent alpha term=1 rev=5 2000ms
-         promote term=1",
-    );
-}
-
-// Plans: what would be done, and what would refuse it.
-
-#[test]
-fn a_plan_says_what_set_identity_would() {
-    check(
-        "node secondary knows
-         chain tip=100
-         plan owner=alpha term=1 rev=5 tower=98            => 4 steps
-         plan owner=alpha:released term=1 rev=5 tower=98   => 4 steps
-         plan owner=none                                   => 4 steps
-         plan owner=alpha term=1 rev=5 tower=98 no-voter   => 4 steps, refused NoAuthorizedVoter
-         plan owner=alpha term=1 rev=5 tower=200           => 4 steps, refused NotCaughtUp
-         chain tip=100 vote=99
-         plan owner=alpha term=1 rev=5 tower=98            => 4 steps, refused Quarantined
-         chain tip=100 behind=99 vote=99
-         plan owner=alpha term=1 rev=5 tower=98 no-vote-account => 4 steps, refused WrongVoteAccount, refused Quarantined
-         chain tip=101
-         set-identity                                      => read
-         plan owner=alpha term=1 rev=5 tower=99            => 4 steps, refused Busy",
-    );
-}
-
-#[test]
-fn a_vote_that_is_cast_while_the_store_is_read_does_not_fail_the_plan() {
-    check(
-        "node secondary knows
-         chain tip=100 vote=98 gossip=100
-         plan owner=alpha term=1 rev=5 tower=98 known-before=98 => 4 steps
-         plan owner=alpha term=1 rev=5 tower=98 known-before=99 => 4 steps, refused Quarantined",
+         observed auto term=1 dead",
     );
 }
 
@@ -151,4 +119,3 @@ fn votes_of_an_owner_after_the_loss_do_not_move_the_safe_slot() {
     );
 }
 
-// Whatever comes, in whatever order: see `Oracle` in `text.rs`.

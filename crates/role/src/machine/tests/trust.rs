@@ -11,11 +11,11 @@ fn no_tower_where_the_chain_has_votes_needs_a_persons_word() {
          store owner=none            => STANDBY->STANDBY
          chain tip=101 vote=90
          chain tip=900 vote=90
-         plan owner=none             => 4 steps, refused Quarantined",
+         quarantined => true",
     );
     check("node secondary\n chain tip=100 gossip=90\n set-identity => read\n store owner=none => refuse 1 Quarantined");
     check(
-        "node secondary knows\n chain tip=100 vote=90\n promote term=1 => read\n store owner=alpha => STANDBY->STANDBY",
+        "node secondary knows\n chain tip=100 vote=90\n observed auto term=1 dead => read\n store owner=alpha => STANDBY->STANDBY",
     );
     // The owner of a store that lost its tower is no proof that all is well.
     check(
@@ -44,12 +44,12 @@ fn a_standby_finds_out_that_it_could_not_take_over_before_somebody_needs_it() {
          chain tip=100 vote=98
          at 5000                     => read
          store owner=alpha tower=90
-         plan owner=alpha tower=98   => 4 steps, refused Quarantined
+         quarantined => true
          # The owner votes on while it is read: that is no contradiction.
          at 10000                    => read
          chain tip=101 vote=98 gossip=100
          store owner=alpha tower=99
-         plan owner=alpha tower=100  => 4 steps",
+         quarantined => false",
     );
 }
 
@@ -74,11 +74,11 @@ fn a_quarantine_is_said_wherever_one_asks_and_ends_by_a_persons_word() {
          at 5000                     => read
          store-quarantined
          # A fresh look would show a store that looks sound.
-         plan owner=alpha tower=98   => 4 steps, refused Quarantined
+         quarantined => true
          set-identity                => read
          store-quarantined           => refuse 1 Quarantined
          override                    => read
-         plan owner=alpha tower=98   => 4 steps
+         quarantined => false
          store owner=alpha tower=98",
     );
     // The tower that is gone is not missed any more.
@@ -127,7 +127,6 @@ fn without_a_record_nobody_speaks_into_silence() {
             "node primary
              chain tip=0 silent needs-us {consensus} => read
              store owner=none                        => STANDBY->STANDBY
-             plan owner=none                         => 4 steps, refused NoRecord
              # It is tried again, and said once.
              at 5000                                 => read
              store owner=none

@@ -336,3 +336,17 @@ fn a_successor_is_no_twin() {
     check(&format!("{before}\n store owner=beta term=2 => lock; RECOVERED->LOCKED; LOCKED->STANDBY"));
     check(&format!("{before}\n unavailable => RECOVERED->LOCKED; lock; release 1\n released => LOCKED->STANDBY"));
 }
+
+#[test]
+fn an_owner_that_waits_for_a_cluster_restart_stays_locked_if_a_twin_votes_first() {
+    check(
+        "node primary
+         chain tip=100 awaits-others => read
+         store owner=none tower=99 => claim over term=0 rev=0
+         claimed term=1 tower=99 => STANDBY->ACQUIRED; adopt Store
+         adopted vote=99 replayed => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
+         speaking identity
+         chain tip=101 gossip=101 => read
+         store owner=me term=1 tower=99 => CAUGHT_UP->LOCKED; lock; release 1",
+    );
+}

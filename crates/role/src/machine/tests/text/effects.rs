@@ -2,12 +2,20 @@
 
 use {
     super::other_key,
-    crate::event::{Effect, HandoverReport, NodeIdentity},
+    crate::event::{ClaimOrder, Effect, HandoverReport, NodeIdentity},
     tandem_types::Slot,
 };
 
 pub(super) fn report_text(report: &HandoverReport) -> String {
-    format!("{} term={} vote={} missed={}", report.role, report.term, slot(report.last_vote_slot), report.slots_missed)
+    let HandoverReport { role, term, last_vote_slot, slots_missed, other_owner } = report;
+    let owner = other_owner.as_ref().map_or(String::new(), |host| format!(" owner={host}"));
+    format!("{role} term={term} vote={} missed={slots_missed}{owner}", slot(*last_vote_slot))
+}
+
+fn claim_text(ClaimOrder { owner_revision, term_seen, options, .. }: &ClaimOrder) -> String {
+    let handover = if options.handover.is_some() { " as handover" } else { "" };
+    let condition = options.last_heartbeat.map_or(String::new(), |beat| format!(" if beat={beat}"));
+    format!("over term={term_seen} rev={owner_revision}{handover}{condition}")
 }
 
 pub(super) fn slot(slot: Option<Slot>) -> String {
@@ -19,14 +27,13 @@ pub(super) fn text(effect: &Effect) -> String {
         Effect::OpenStore { identity: other } if *other == other_key() => "open another".into(),
         Effect::OpenStore { .. } => "open".into(),
         Effect::ReadStore { .. } => "read".into(),
-        Effect::WriteIntent { owner_revision, term_seen, from, deadline_ms, .. } => {
-            format!("intent {from} term={term_seen} rev={owner_revision} {deadline_ms}ms")
+        Effect::WriteIntent { claim, deadline_ms } => {
+            let from = claim.previous_host.as_ref().unwrap();
+            format!("intent {from} term={} rev={} {deadline_ms}ms", claim.term_seen, claim.owner_revision)
         }
-        Effect::Claim { owner_revision, term_seen, options, .. } => {
-            let handover = if options.handover.is_some() { " as handover" } else { "" };
-            let condition = options.last_heartbeat.map_or(String::new(), |beat| format!(" if beat={beat}"));
-            format!("claim over term={term_seen} rev={owner_revision}{handover}{condition}")
-        }
+        Effect::Claim(claim) => format!("claim {}", claim_text(claim)),
+        Effect::WriteSilence(claim) => format!("silence {}", claim_text(claim)),
+        Effect::Promotion => "promote".into(),
         Effect::Adopt { source, .. } => format!("adopt {source:?}"),
         Effect::Unlock { term, leads_after: None } => format!("unlock {term}"),
         Effect::Unlock { term, leads_after: Some(slot) } => format!("unlock {term} after slot {slot}"),

@@ -20,6 +20,8 @@ pub(super) fn machine(words: &Words) -> Machine {
         on_restart: if words.has("resumes") { OnRestart::Resume } else { OnRestart::ByRole },
         on_identity_loss: on("loss-standby"),
         on_store_loss: on("store-loss-standby"),
+        is_self_restart: words.has("self-restart"),
+        exit_timeout: words.number("exit-timeout").map(Duration::from_millis),
         require_tower: words.has("require-tower"),
         adopt_chain_tower: words.has("adopts"),
         store_is_exclusive: words.has("file-store"),

@@ -1,9 +1,13 @@
-//! The words of one line of a case.
+//! Parses one line of a case, and builds the store's content or the monitor's evidence that it describes.
 
 use {
     super::{ME, intent},
-    std::collections::BTreeMap,
+    std::{collections::BTreeMap, time::Duration},
+    tandem_monitor::observation::{Condition, Observation, OwnerEvidence},
+    tandem_types::MonoTime,
     tandem_coordination::{
+        directives::{Command, Directives},
+        hints::HoldRecord,
         facts::{FileFacts, StoreFacts},
         legacy,
     },
@@ -71,13 +75,53 @@ impl<'a> Words<'a> {
             claimed_at: UnixMillis(0),
             nonce: Nonce::default(),
             vote_account: None,
-            moved_to: None,
+            moved_to: self.has("moved").then(Default::default),
             ended: CAUSES.iter().find(|(word, _)| rest.contains(word)).map(|(_, cause)| legacy::label(*cause, "why")),
             machine: self.values.get("machine").map(|id| (*id).to_owned()),
             handover: self.has("planned").then(|| "set-identity".to_owned()),
             release_cause: None,
-            handover_cause: None,
+            handover_cause: self.has("failback").then_some(ReleaseCause::Failback),
         })
+    }
+
+    pub(super) fn observation(&self, now: MonoTime) -> Observation {
+        let millis = |key| Duration::from_millis(self.number(key).unwrap_or(0));
+        let conditions = [("dead", Condition::Dead), ("released", Condition::Released), ("unhealthy", Condition::LosesVotes)];
+        let condition = conditions.iter().find(|(word, _)| self.has(word)).map_or(Condition::Works, |it| it.1);
+        Observation {
+            owner: self.number("term").map(|term| OwnerEvidence {
+                term: Term(term),
+                condition,
+                lasted: millis("lasted"),
+                release: None,
+                is_dead: self.has("dead"),
+                heard_at: self.has("heard").then_some(now),
+                last_heartbeat: self.number("beat").unwrap_or(0),
+                is_link_lost: self.has("link-lost"),
+                failed_terms: 0,
+                promotions_left: 3,
+                store_answers: true,
+            }),
+            latency: millis("latency"),
+            wall_clock: UnixMillis(self.number("clock").unwrap_or(0)),
+            turn: self.has("auto").then_some(Duration::ZERO),
+            lacks_identity_key: self.has("no-key"),
+            is_unfit: false,
+        }
+    }
+
+    /// Returns the directives. A release implies its directive, and `silence=N` gives a silence's id and time.
+    fn directives(&self) -> Result<Directives, String> {
+        let release = self.owner().as_ref().and_then(legacy::release_cause);
+        let command = |id| Command { by: "alpha".into(), at: UnixMillis(id), id };
+        let implied = |cause| (release == Some(cause)).then(|| command(1));
+        let directives = Directives {
+            silence: self.number("silence").map(command).or(implied(ReleaseCause::Silence)),
+            exit: implied(ReleaseCause::Exit),
+            hold: self.has("hold").then(HoldRecord::unreadable),
+            is_sealed: self.has("sealed"),
+        };
+        if self.has("unreadable") { Err("the directives cannot be read".into()) } else { Ok(directives) }
     }
 
     pub(super) fn facts(&self) -> StoreFacts {
@@ -94,8 +138,8 @@ impl<'a> Words<'a> {
             beat: self.number("beat").unwrap_or(0),
             accepted: self.has("accepted"),
             is_sealed: self.has("sealed"),
-            directives: Ok(Default::default()),
-            directives_revision: 0,
+            directives: self.directives(),
+            directives_revision: self.number("directives").unwrap_or(0),
             file: match self.values.get("file").copied() {
                 None => FileFacts::Nothing,
                 Some("outdated") => FileFacts::Outdated("outdated".into()),
