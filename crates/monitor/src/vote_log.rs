@@ -94,8 +94,9 @@ impl VoteLog {
             self.gap += 1;
             return;
         }
-        let gap =
-            Some(std::mem::take(&mut self.gap)).filter(|gap| *gap < OUTAGE_BLOCKS && self.usual.0 > 0).unwrap_or(0);
+        let gap = std::mem::take(&mut self.gap);
+        let leaders: BTreeSet<_> = self.blocks.iter().rev().skip(1).take(gap).map(|block| block.leader).collect();
+        let gap = if gap < OUTAGE_BLOCKS && leaders.len() == 1 && self.usual.0 > 0 { gap } else { 0 };
         let (blocks, missing) = (self.usual.0 + gap + 1, self.usual.1 + gap);
         self.usual = if blocks < USUAL_BLOCKS_MAX { (blocks, missing) } else { (blocks / 2, missing / 2) };
     }

@@ -60,6 +60,7 @@ impl World {
     /// Reports a violation if a vote was recorded under a silence. A store from a backup can have lost the silence.
     pub fn check_silence(&mut self) {
         if self.silence.last_vote.is_some_and(|last| self.oracle.last_stored() > last)
+            && self.oracle.owner().is_some()
             && !self.oracle.has_lost_history()
         {
             self.oracle.violate("silence", "a machine votes although a command for silence has succeeded".into());

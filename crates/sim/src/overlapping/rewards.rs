@@ -24,9 +24,10 @@ impl RewardLosses {
         Self { schedule_seed: rng.next(), deaf_percent, deaf_from: rng.pick(&[0, 150]), dropped: BTreeMap::new() }
     }
 
-    /// Returns the number of the leader that writes the footer of `slot`.
+    /// Returns the number of the leader that writes the footer of `slot`. A large deaf stake belongs to one leader.
     pub fn leader(&self, slot: Slot) -> u64 {
-        Rng::new(self.schedule_seed ^ (slot / NUM_CONSECUTIVE_LEADER_SLOTS)).below(100)
+        let leader = Rng::new(self.schedule_seed ^ (slot / NUM_CONSECUTIVE_LEADER_SLOTS)).below(100);
+        if leader < self.deaf_percent && self.deaf_percent > 10 { 0 } else { leader }
     }
 
     /// Notes a vote on a lossy line. It drops votes at random, and also whenever it is two votes short of its rate.
