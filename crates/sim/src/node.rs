@@ -298,7 +298,8 @@ impl Process {
 
     /// Returns the reading of this process's drifting monotonic clock at the true time `now`.
     pub fn mono(&self, now: Time) -> MonoTime {
-        MonoTime(now.saturating_sub(self.boot) * (1_000_000 + self.clock_ppm) as u64 / 1_000_000)
+        let age = now.saturating_sub(self.boot);
+        MonoTime(age.saturating_add_signed((age as i64 * self.clock_ppm).div_euclid(1_000_000)))
     }
 
     /// Converts a reading of this process's monotonic clock to true time.
