@@ -3,8 +3,17 @@
 #[cfg(test)]
 mod tests;
 
-use {super::RoleDriver, std::time::Duration, tandem_coordination::facts::StoreFacts, tandem_monitor::chain::Candidate,
-tandem_role::{event::{RefusalKind, RoleRefusal, RoleState}, machine::RECOVER}, tandem_types::{Pubkey, Slot}};
+use {
+    super::RoleDriver,
+    std::time::Duration,
+    tandem_coordination::facts::StoreFacts,
+    tandem_monitor::chain::Candidate,
+    tandem_role::{
+        event::{RefusalKind, RoleRefusal, RoleState},
+        machine::RECOVER,
+    },
+    tandem_types::{Pubkey, Slot},
+};
 
 /// The result of `failover plan`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,7 +46,8 @@ impl RoleDriver {
         let in_store = self.machine.store_objection(facts, candidate, known_vote);
         let is_listed = in_store.as_ref().is_some_and(|objection| objection.kind == RefusalKind::Quarantined);
         let quarantine = self.quarantine_objection().filter(|_| !is_listed);
-        let objections = [self.busy_objection(), self.machine.node_objection(identity, candidate), quarantine, in_store];
+        let objections =
+            [self.busy_objection(), self.machine.node_objection(identity, candidate), quarantine, in_store];
         Plan { steps: self.steps(facts), refused: objections.into_iter().flatten().collect() }
     }
 
@@ -56,7 +66,7 @@ impl RoleDriver {
     }
 
     fn steps(&self, facts: &StoreFacts) -> Vec<PlanStep> {
-let machine = &self.machine;
+        let machine = &self.machine;
         let (tip, is_alpenglow, has_voted) =
             (self.chain.tip, self.chain.under_alpenglow, machine.recovery().newest_vote().is_some());
         let first = match facts.owner.as_ref().map(|owner| (owner, &owner.host, owner.term)) {
@@ -103,5 +113,4 @@ let machine = &self.machine;
         let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         [first, claim, adopt, vote].map(|(what, limit)| PlanStep { what, at_most_ms: limit.map(millis) }).into()
     }
-
 }

@@ -105,7 +105,10 @@ fn a_planned_handover_gives_back_the_slots_that_were_not_begun() {
     let unused = old.pop_claim();
     old.send(VotingInput::ReturnClaims(vec![unused]));
     old.send(VotingInput::Store(StoreCommand::HaltVotes));
-    old.send(VotingInput::Store(StoreCommand::Release { reason: "test".into() }));
+    old.send(VotingInput::Store(StoreCommand::Release {
+        cause: tandem_fence::records::ReleaseCause::Operator,
+        reason: "test".into(),
+    }));
     old.finish_all();
 
     let mut new = old.successor();

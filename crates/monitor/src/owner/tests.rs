@@ -181,7 +181,7 @@ impl Model {
     }
 
     fn observation(&self) -> Option<OwnerEvidence> {
-        self.monitor.observe(at(self.now))| seen)
+        self.monitor.observe(at(self.now))
     }
 }
 

@@ -145,8 +145,8 @@ impl Machine {
         let owner = facts.owner.as_ref();
         let is_asked = reason.is_none_or(|it| it == Reason::Restart && self.config.on_restart == OnRestart::ByRole);
         // A successor, or an owner that was judged quickly because the pair's link is lost, can still prove it lives.
-        let dead = reason.and(owner).and_then(|it| self.evidence(it)).filter(|it| it.is_dead);
-        let suspect = dead.filter(|it| it.is_link_lost || reason == Some(Reason::HandoverFailed));
+        let seen = reason.and(owner).filter(|it| !it.released).and_then(|it| self.evidence(it));
+        let suspect = seen.filter(|it| it.is_dead && (it.is_link_lost || reason == Some(Reason::HandoverFailed)));
         ClaimOrder {
             owner_revision: facts.owner_revision,
             term_seen: owner.map_or(Term(0), |owner| owner.term),

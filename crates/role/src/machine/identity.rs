@@ -42,7 +42,7 @@ impl Machine {
         } else if !self.store.has_open_failed || self.store.is_opening {
             return;
         }
-        (self.store.is_opening, self.observed.owner) = (true, None);
+        (self.store.is_opening, self.store.poll_at, self.observed.owner) = (true, None, None);
         self.out.push(Effect::OpenStore { identity });
     }
 

@@ -60,7 +60,7 @@ pub(super) enum Loss {
 }
 
 impl Machine {
-    /// Returns a step-down that begins in LOCKED. An owner that has signed nothing has nothing to halt, and never exits.
+    /// Returns a step-down that begins in LOCKED. An owner that has not signed has nothing to halt, and never exits.
     fn new_step_down(&self, end: End, cause: ReleaseCause, refusal: RoleRefusal) -> StepDown {
         let is_active = self.role() == RoleState::Active;
         let is_distrusted = matches!(refusal.kind, RefusalKind::Twin | RefusalKind::Quarantined);
@@ -165,8 +165,8 @@ impl Machine {
     /// Notes the outcome of the release. The keys stay locked whether or not the store has recorded it.
     pub(super) fn released(&mut self, is_recorded: bool) {
         let State::StepDown(down @ StepDown { role: RoleState::Locked, .. }) = &mut self.state else { return };
+        let is_silent = is_recorded && !down.is_released && down.release.0 == ReleaseCause::Silence;
         down.is_released = true;
-        let is_silent = is_recorded && down.release.0 == ReleaseCause::Silence;
         self.commands.silence.iter_mut().for_each(|silence| silence.is_recorded |= is_silent);
     }
 

@@ -83,8 +83,17 @@ fn standby(seen: OwnerEvidence) -> Case {
 /// Returns the evidence about an owner that has been in `condition` for `seconds`.
 fn seen(condition: Condition, seconds: u64) -> OwnerEvidence {
     OwnerEvidence {
-        term: Term(1), condition, lasted: Duration::from_secs(seconds), release: None, is_dead: condition == Condition::Dead,
-        heard_at: None, last_heartbeat: 0, is_link_lost: false, failed_terms: 0, promotions_left: 3, store_answers: true,
+        term: Term(1),
+        condition,
+        lasted: Duration::from_secs(seconds),
+        release: None,
+        is_dead: condition == Condition::Dead,
+        heard_at: None,
+        last_heartbeat: 0,
+        is_link_lost: false,
+        failed_terms: 0,
+        promotions_left: 3,
+        store_answers: true,
     }
 }
 
@@ -112,9 +121,8 @@ fn a_start_claims_according_to_the_role_and_on_restart() {
         (OTHER, Some(Silence), [true, false, false, false]),
     ] {
         let claims = [OnRestart::ByRole, OnRestart::Resume].map(|on_restart| {
-            [ConfiguredRole::Primary, ConfiguredRole::Secondary].map(|role| {
-                starting(config(role, on_restart)).decide(owner, release) == Claim(Reason::Restart)
-            })
+            [ConfiguredRole::Primary, ConfiguredRole::Secondary]
+                .map(|role| starting(config(role, on_restart)).decide(owner, release) == Claim(Reason::Restart))
         });
         assert_eq!(claims.concat(), expected, "{owner:?} {release:?}");
     }

@@ -7,7 +7,10 @@ use {
     tandem_fence::records::{OwnerRecord, Record},
     tandem_identity::Keyring,
     tandem_monitor::chain::ChainStatus,
-    tandem_role::{Config, ConfiguredRole, Event, Failback, Machine, OnLoss, OnRestart, event::{RequestId, SetIdentity}},
+    tandem_role::{
+        Config, ConfiguredRole, Event, Failback, Machine, OnLoss, OnRestart,
+        event::{RequestId, SetIdentity},
+    },
     tandem_types::{InstanceId, Keypair, MonoTime},
 };
 
@@ -16,11 +19,26 @@ const IDENTITY: Pubkey = Pubkey::new_from_array([7; 32]);
 fn config() -> Config {
     let second = Duration::from_secs(1);
     Config {
-        role: ConfiguredRole::Secondary, host: "beta".into(), failback: Failback::Sticky, on_restart: OnRestart::ByRole,
-        on_identity_loss: OnLoss::Exit, on_store_loss: OnLoss::Exit, is_self_restart: false, require_tower: false,
-        adopt_chain_tower: false, store_is_exclusive: false, store_timeout: second, intent_deadline: second, exit_timeout: None,
-        caught_up_slots_max: 8, replay_deadline: second, takeover_deadline: second, chain_tower_hold_slots: 512, listen_slots: 0,
-        standby_poll: second, release_poll: second,
+        role: ConfiguredRole::Secondary,
+        host: "beta".into(),
+        failback: Failback::Sticky,
+        on_restart: OnRestart::ByRole,
+        on_identity_loss: OnLoss::Exit,
+        on_store_loss: OnLoss::Exit,
+        is_self_restart: false,
+        require_tower: false,
+        adopt_chain_tower: false,
+        store_is_exclusive: false,
+        store_timeout: second,
+        intent_deadline: second,
+        exit_timeout: None,
+        caught_up_slots_max: 8,
+        replay_deadline: second,
+        takeover_deadline: second,
+        chain_tower_hold_slots: 512,
+        listen_slots: 0,
+        standby_poll: second,
+        release_poll: second,
     }
 }
 
@@ -37,9 +55,20 @@ fn store(last_vote: Option<Slot>) -> StoreFacts {
         0
     );
     StoreFacts {
-        owner: last_vote.map(|_| OwnerRecord::decode(json.as_bytes()).unwrap()), owner_revision: 5, has_record: last_vote.is_some(),
-        has_earlier_chain: false, last_vote, builds_on: last_vote, watermark: None, intent: None, beat: 0, accepted: false,
-        is_sealed: false, directives: Ok(Default::default()), directives_revision: 0, file: FileFacts::Nothing,
+        owner: last_vote.map(|_| OwnerRecord::decode(json.as_bytes()).unwrap()),
+        owner_revision: 5,
+        has_record: last_vote.is_some(),
+        has_earlier_chain: false,
+        last_vote,
+        builds_on: last_vote,
+        watermark: None,
+        intent: None,
+        beat: 0,
+        accepted: false,
+        is_sealed: false,
+        directives: Ok(Default::default()),
+        directives_revision: 0,
+        file: FileFacts::Nothing,
     }
 }
 
@@ -78,7 +107,8 @@ fn a_plan_has_the_refusals_that_set_identity_would_give() {
     ] {
         assert_eq!(refusals(chain, &[], &facts), expected, "{chain:?} {facts:?}");
     }
-    let request = SetIdentity { request: RequestId(1), identity: IDENTITY, require_tower: false, may_adopt: false, candidate };
+    let request =
+        SetIdentity { request: RequestId(1), identity: IDENTITY, require_tower: false, may_adopt: false, candidate };
     assert_eq!(refusals(fit, &[Event::SetIdentity(request)], &store(Some(99))), [Busy]);
 }
 

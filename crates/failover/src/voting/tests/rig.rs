@@ -22,7 +22,7 @@ use {
         records::Preference,
     },
     tandem_identity::{Keyring, SignedTowerVote, SignedVotes, VoteSigner},
-    tandem_role::event::{Event as RoleEvent, ReadId},
+    tandem_role::event::{ClaimOrder, Event as RoleEvent, ReadId},
     tandem_tower_storage::{Claim, LastSeen, MemoryKv, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
 };
@@ -113,14 +113,16 @@ impl Rig {
         let (owner_revision, term_seen) = rig.driver.io.owner_seen;
         let (previous_host, reason, term) = (None, String::new(), term_seen.next());
         rig.send(VotingInput::Store(StoreCommand::Claim {
-            options: ClaimOptions {
-                handover: handover.map(|why| (legacy::request_cause(&why), why)),
-                ..Default::default()
+            claim: ClaimOrder {
+                options: ClaimOptions {
+                    handover: handover.map(|why| (legacy::request_cause(&why), why)),
+                    ..Default::default()
+                },
+                owner_revision,
+                term_seen,
+                previous_host,
+                reason,
             },
-            owner_revision,
-            term_seen,
-            previous_host,
-            reason,
             slot: 0,
         }));
         rig.send(VotingInput::OpenHistory { term, floor: 0 });

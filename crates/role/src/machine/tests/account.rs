@@ -47,7 +47,9 @@ fn an_identity_that_the_account_is_about_to_name_is_refused_until_it_does() {
         "node secondary knows
          chain tip=100 tip-of=standby
          set-identity own-standby tip-of=standby => refuse 1 WrongVoteAccount
-         set-identity own-standby                => reply 2 STANDBY term=0 vote=none missed=0",
+         set-identity own-standby                => read
+         store owner=none => silence over term=0 rev=0
+         silence-written term=1 => reply 2 STANDBY term=1 vote=none missed=0",
     );
 }
 
@@ -98,7 +100,9 @@ fn the_key_to_stand_by_under_may_become_the_vote_accounts_identity() {
          {LEAVES}
          released                                => speak-as junk
          speaking junk                           => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=98 missed=0
-         set-identity junk                       => reply 2 STANDBY term=1 vote=98 missed=0
+         set-identity junk                       => read
+         store owner=me:silence term=1 rev=6 tower=98 => silence over term=1 rev=6
+         silence-written term=1 => reply 2 STANDBY term=1 vote=98 missed=0
          chain tip=140 account-of=another tip-of=another
          set-identity junk account-of=another    => read"
     ));

@@ -43,7 +43,7 @@ fn an_unhealthy_owner_is_asked_and_then_stands_by_instead_of_exiting() {
         "node secondary knows
          chain tip=100
          observed auto term=1 unhealthy                         => read
-         store owner=alpha term=1 rev=5 tower=98 beat=7   => intent alpha term=1 rev=5 2000ms",
+         store owner=alpha term=1 rev=5 tower=98 beat=7   => promote; intent alpha term=1 rev=5 2000ms",
     );
     active_primary(
         "",
@@ -67,10 +67,9 @@ fn an_old_owner_resumes_if_the_handover_is_not_completed() {
                      at 5000          => read";
     for then in [
         "store owner=beta:secondary term=2 rev=7 tower=99",
-        "store owner=me:handover term=1 rev=6 tower=99 => read
-         store owner=me:handover term=1 rev=6 tower=99 => claim over term=1 rev=6",
-        "store owner=me:handover term=1 rev=6 tower=99    => read
-         store owner=beta:secondary term=2 rev=7 tower=99 => STANDBY->STANDBY",
+        "store owner=me:handover term=1 rev=6 tower=99 => claim over term=1 rev=6",
+        "store owner=me:handover term=1 rev=6 tower=99    => claim over term=1 rev=6
+         claim-refused owner=beta:secondary term=2 rev=7 tower=99 => STANDBY->STANDBY",
     ] {
         active_primary("loss-standby", &format!("{hand_over}\n{then}"));
     }
@@ -80,7 +79,7 @@ fn an_old_owner_resumes_if_the_handover_is_not_completed() {
 fn a_restarted_secondary_resumes_only_its_own_term() {
     let start = "node secondary knows resumes recorded-runs\n chain tip=100\n at 5000 => read";
     for then in [
-        "store owner=beta:exit term=2 rev=7 tower=99 => read\n store owner=beta:exit term=2 rev=7 tower=99 => claim over term=2 rev=7",
+        "store owner=beta:exit term=2 rev=7 tower=99 => claim over term=2 rev=7",
         "store owner=beta:silence term=2 rev=7 tower=99",
         "store owner=alpha:exit term=2 rev=7 tower=99",
     ] {
@@ -95,9 +94,10 @@ fn a_planned_handover_waits_longer_for_an_owner_when_the_store_is_far_away() {
          set-identity                                   => read
          store owner=alpha term=1 rev=5 tower=98 beat=7 => intent alpha term=1 rev=5 2000ms
          intent-written
-         at 1200                                        => read
+         at 739
+         at 740 => read
          store owner=alpha term=1 rev=5 tower=98 beat=7
-         at 1300                                        => read
-         store owner=alpha term=1 rev=5 tower=98 beat=7 => claim over term=1 rev=5",
+         at 1300
+         observed latency=160 term=1 dead => claim over term=1 rev=5",
     );
 }

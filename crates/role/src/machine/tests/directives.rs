@@ -6,7 +6,8 @@ use super::{states::secondary, text::check};
 fn a_start_lifts_only_a_silence_that_came_before_it() {
     // The process started at 7,000 by the wall clock.
     let start = "node primary\n at 1000\n observed clock=8000\n chain tip=100 => read";
-    for (at, effect) in [(7_001, "STANDBY->STANDBY"), (13_000, "STANDBY->STANDBY"), (13_001, "claim over term=1 rev=0")] {
+    for (at, effect) in [(7_001, "STANDBY->STANDBY"), (13_000, "STANDBY->STANDBY"), (13_001, "claim over term=1 rev=0")]
+    {
         check(&format!("{start}\n store owner=beta:released silence={at} => {effect}\n chain tip=101"));
     }
     check(&format!(

@@ -38,7 +38,7 @@ fn what_changes_while_one_waits_is_looked_at_before_the_claim() {
          store owner=alpha term=1 rev=5 tower=98 => intent alpha term=1 rev=5 2000ms
          intent-written
          chain tip=101 no-voter
-         at 2000                                 => refuse 1 NoAuthorizedVoter",
+         at 2000                                 => refuse 1 NoAuthorizedVoter; read",
     );
     check(
         "node secondary
@@ -94,8 +94,8 @@ fn from_the_claim_to_the_first_signature_there_is_a_deadline() {
          at 30000                                => ACQUIRED->LOCKED; lock; release 1
          released                                => LOCKED->STANDBY
          chain tip=101
-         at 35000                                => read
-         chain tip=102                           => read",
+         at 40000 => read
+         store owner=me:failure term=1 tower=98 => claim over term=1 rev=0",
     );
 }
 
@@ -195,7 +195,7 @@ fn a_node_that_is_cut_off_does_not_take_the_identity_from_an_owner_that_is_not()
          store owner=alpha term=1 rev=5 tower=98 => intent alpha term=1 rev=5 2000ms
          intent-written
          chain tip=101 needs-us owner-at=101 finalizes
-         at 2000                                 => refuse 1 NotCaughtUp",
+         at 2000                                 => refuse 1 NotCaughtUp; read",
     );
 }
 

@@ -12,11 +12,11 @@ const HANDED_OVER: &str = "recorded slot=100
     leader-slot-done                        => HALT_LEAD->HALT_VOTE; HALT_VOTE->LOCKED; lock; release 1
     cause                                   => Handover";
 
-/// The successor writes nothing after its claim.
-fn silence_until(end_ms: u64) -> String {
-    let poll = |ms| format!("at {ms} => read\n store owner=beta term=2 rev=9 tower=100 beat=8 planned");
-    (400..=end_ms).step_by(400).map(poll).collect::<Vec<_>>().join("\n")
-}
+/// The monitor finds that the successor has died after its claim.
+const SUCCESSOR_DIES: &str = "at 400 => read
+    store owner=beta term=2 rev=9 tower=100 planned
+    observed term=2
+    observed term=2 dead beat=8";
 
 #[test]
 fn the_new_owner_claims_without_asking_and_leaves_the_claimed_slots_to_the_old_one() {
@@ -74,28 +74,31 @@ fn the_old_owner_exits_only_after_its_successor_has_voted() {
 
 #[test]
 fn the_old_owner_resumes_if_its_successor_dies_before_its_first_vote() {
-    let silence = silence_until(2_000);
     let take_back = "store owner=beta term=2 rev=9 tower=100 beat=8 planned => claim over term=2 rev=9 if beat=8";
     active_primary(
         "",
         &format!(
             "{HANDED_OVER}
              released
-             {silence} => speak-as standby
-             speaking standby => LOCKED->STANDBY
-             at 2400          => read
-             store owner=beta term=2 rev=9 tower=100 beat=8 planned => read
+             {SUCCESSOR_DIES} => speak-as standby
+             speaking standby => LOCKED->STANDBY; read
              {take_back}"
         ),
     );
     let standing_by = format!("{HANDED_OVER}\n released => speak-as standby\n speaking standby => LOCKED->STANDBY");
-    active_primary("loss-standby", &format!("{standing_by}\n {silence} => read\n {take_back}"));
+    active_primary("loss-standby", &format!("{standing_by}\n {SUCCESSOR_DIES} => read\n {take_back}"));
     // A successor that gives up is not waited for, and one that has voted is never replaced without a command.
     let first_poll = format!("{standing_by}\n at 400 => read");
-    active_primary("loss-standby", &format!("{first_poll}\n store owner=beta:failure term=2 rev=11 tower=100 => read"));
+    active_primary(
+        "loss-standby",
+        &format!("{first_poll}\n store owner=beta:failure term=2 rev=11 tower=100 => claim over term=2 rev=11"),
+    );
     let voted = "store owner=beta term=2 rev=9 tower=101 beat=8 planned";
-    active_primary("loss-standby", &format!("{first_poll}\n {voted}\n at 5000 => read\n {voted}"));
-    // A slow read shows that the store has stalled, which also stalls the successor.
+    active_primary(
+        "loss-standby",
+        &format!("{first_poll}\n {voted}\n observed term=2 dead\n at 5400 => read\n {voted}"),
+    );
+    // Time alone proves nothing, because a store that stalls also stalls the successor.
     active_primary(
         "loss-standby",
         &format!("{first_poll}\n at 4000\n store owner=beta term=2 rev=9 tower=100 beat=8 planned"),
@@ -104,19 +107,17 @@ fn the_old_owner_resumes_if_its_successor_dies_before_its_first_vote() {
 
 #[test]
 fn the_old_owner_resumes_if_its_successor_votes_and_dies_while_blocks_are_left_to_make() {
-    let silence = silence_until(2_000).replace("tower=100", "tower=101");
+    let dies = SUCCESSOR_DIES.replace("tower=100", "tower=101");
     active_primary(
         "",
         &format!(
             "recorded slot=100
              owner-changed owner=beta term=2 planned => ACTIVE->HALT_LEAD; halt-vote
              votes-settled claimed=115
-             {silence} => halt-lead
+             {dies} => halt-lead
              leader-slot-done => HALT_LEAD->HALT_VOTE; HALT_VOTE->LOCKED; lock; release 1
              released         => speak-as standby
-             speaking standby => LOCKED->STANDBY
-             at 2400          => read
-             store owner=beta term=2 rev=9 tower=101 beat=8 planned => read
+             speaking standby => LOCKED->STANDBY; read
              store owner=beta term=2 rev=9 tower=101 beat=8 planned => claim over term=2 rev=9 if beat=8"
         ),
     );
@@ -142,7 +143,7 @@ fn a_dead_owner_is_replaced_without_a_read_unless_it_writes_a_heartbeat_first() 
                    chain tip=100
                    at 5000                                        => read
                    store owner=alpha term=1 rev=5 tower=98 beat=7
-                   observed auto term=1 dead link-lost beat=20                         => claim over term=1 rev=5 if beat=20";
+                   observed auto term=1 dead link-lost beat=20                         => promote; claim over term=1 rev=5 if beat=20";
     check(&format!("{promote}\n claim-refused owner=alpha term=1 rev=5 tower=99 beat=21 => STANDBY->STANDBY"));
     check(&format!("{promote}\n claim-refused owner=alpha:silence term=1 rev=21 tower=99 => STANDBY->STANDBY"));
     check(&format!("{promote}\n claim-refused owner=alpha:failure term=1 rev=21 tower=99 => claim over term=1 rev=21"));
@@ -151,7 +152,7 @@ fn a_dead_owner_is_replaced_without_a_read_unless_it_writes_a_heartbeat_first() 
 #[test]
 fn a_machine_knows_its_earlier_process_by_its_id_and_not_by_its_name() {
     let start = "node secondary knows resumes recorded-runs\n chain tip=100\n at 5000 => read";
-    check(&format!("{start}\n store owner=renamed term=2 rev=7 tower=99 machine=this => read"));
+    check(&format!("{start}\n store owner=renamed term=2 rev=7 tower=99 machine=this => claim over term=2 rev=7"));
     check(&format!("{start}\n store owner=beta term=2 rev=7 tower=99 machine=copy"));
 }
 

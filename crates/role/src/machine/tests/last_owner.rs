@@ -5,8 +5,10 @@ use super::{states::active_primary, text::check};
 #[test]
 fn a_failed_owner_tries_again_with_a_growing_delay() {
     let seven = "vote-not-out\n".repeat(7);
-    active_primary("loss-standby", &format!(
-        "{seven}
+    active_primary(
+        "loss-standby",
+        &format!(
+            "{seven}
          vote-not-out => ACTIVE->HALT_LEAD; halt-lead
          leader-slot-done => HALT_LEAD->HALT_VOTE; halt-vote
          votes-settled => HALT_VOTE->LOCKED; lock; release 1
@@ -24,7 +26,8 @@ fn a_failed_owner_tries_again_with_a_growing_delay() {
          observed no-key
          at 52000
          observed => read"
-    ));
+        ),
+    );
 }
 
 #[test]
@@ -74,7 +77,8 @@ fn a_spare_whose_store_was_outdated_at_its_start_does_not_claim_when_a_file_is_c
 
 #[test]
 fn a_fenced_owner_replaces_a_dead_successor_without_waiting_for_a_poll() {
-    active_primary("loss-standby",
+    active_primary(
+        "loss-standby",
         "owner-changed => read
          store owner=beta term=2 => lock; abandon-lead; halt-vote; ACTIVE->LOCKED
          leader-slot-done

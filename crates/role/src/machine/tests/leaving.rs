@@ -151,7 +151,6 @@ fn store_loss_ends_the_process_or_the_role() {
          # The watch is in place again, so the store is back. It still names us: nobody else has had the identity, and
          # without us nobody would vote.
          owner-changed                => read
-         store owner=me term=1 rev=5 tower=101 => read
          store owner=me term=1 rev=5 tower=101 => claim over term=1 rev=5
          claimed term=2 tower=101     => STANDBY->ACQUIRED; adopt Store
          adopted vote=101 replayed    => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
@@ -168,13 +167,13 @@ fn store_loss_ends_the_process_or_the_role() {
         (
             "taken",
             "at 5000 => read\n store owner=beta:secondary term=2 rev=9 tower=101
-             at 10000 => read\n store owner=me term=3 rev=11 tower=101",
+             at 10000 => read\n store owner=beta:failure term=2 rev=11 tower=101",
         ),
         ("given back", "at 5000 => read\n store owner=me:released term=1 rev=9 tower=101"),
         (
-            "taken while we looked again",
-            "at 5000 => read\n store owner=me term=1 rev=5 tower=101 => read
-             store owner=beta:secondary term=2 rev=9 tower=101 => STANDBY->STANDBY
+            "taken before the claim",
+            "at 5000 => read\n store owner=me term=1 rev=5 tower=101 => claim over term=1 rev=5
+         claim-refused owner=beta:secondary term=2 rev=9 tower=101 => STANDBY->STANDBY
              at 10000 => read\n store owner=beta:secondary term=2 rev=9 tower=101",
         ),
         (
@@ -194,9 +193,9 @@ fn store_loss_ends_the_process_or_the_role() {
          leader-slot-done             => HALT_LEAD->HALT_VOTE; halt-vote
          record-timeout               => lock; halt-vote; HALT_VOTE->LOCKED
          votes-settled                => speak-as junk
-         speaking junk                => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=none missed=0
-         at 5000                      => read
-         store owner=me term=1 rev=5 tower=101",
+         speaking junk                => LOCKED->STANDBY
+         at 5000 => refuse 1 StoreUnavailable; read
+         store owner=me term=1 rev=5 tower=101 => silence over term=1 rev=5",
     );
     active_primary("", "store-quarantined => lock; abandon-lead; halt-vote; ACTIVE->LOCKED; exit 5");
     // A failed look is no loss: the vote path decides.
@@ -214,11 +213,17 @@ fn stepping_down_with_another_key_does_not_kill_the_process() {
          released                     => speak-as junk
          speaking junk                => LOCKED->STANDBY; reply 1 STANDBY term=1 vote=101 missed=0
          # Asked again, nothing happens twice.
-         set-identity junk            => reply 2 STANDBY term=1 vote=101 missed=0
+         set-identity junk            => read
+         store owner=me:silence term=1 rev=6 tower=101 => silence over term=1 rev=6
+         silence-written term=1 => reply 2 STANDBY term=1 vote=101 missed=0
          chain tip=200",
     );
     active_primary("", "set-identity own-standby => ACTIVE->HALT_LEAD; halt-lead");
-    secondary("set-identity own-standby => reply 1 STANDBY term=0 vote=none missed=0");
+    secondary(
+        "set-identity own-standby => read
+         store owner=none => silence over term=0 rev=0
+         silence-written term=1 => reply 1 STANDBY term=1 vote=none missed=0",
+    );
 }
 
 #[test]

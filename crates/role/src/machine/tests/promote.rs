@@ -8,7 +8,7 @@ fn a_silent_owner_is_claimed_over_without_being_asked() {
         "node secondary knows
          chain tip=100
          observed auto term=1 dead                            => read
-         store owner=alpha term=1 rev=5 tower=98   => claim over term=1 rev=5
+         store owner=alpha term=1 rev=5 tower=98   => promote; claim over term=1 rev=5
          claimed term=2 tower=99 w=96              => STANDBY->ACQUIRED; adopt Store
          adopted vote=99 replayed                  => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity
          speaking identity                         => CAUGHT_UP->ACTIVE; unlock 2
@@ -18,19 +18,22 @@ fn a_silent_owner_is_claimed_over_without_being_asked() {
 
 #[test]
 fn automatic_failover_refuses_what_set_identity_refuses_and_never_ends_the_process() {
-    check("node secondary knows\n chain tip=100 behind=99\n observed auto term=1 dead => STANDBY->STANDBY");
-    check("node secondary knows\n chain tip=100\n observed auto term=1 dead no-voter => STANDBY->STANDBY");
     check("node secondary\n chain tip=100 no-vote-account\n observed auto term=1 dead");
-    check(
-        "node secondary knows require-tower\n chain tip=100\n observed auto term=1 dead => read\n store owner=alpha term=1 rev=5 tower=none => STANDBY->STANDBY",
-    );
-    // It is another owner by now than the silent one.
-    check(
-        "node secondary knows\n chain tip=100\n observed auto term=1 dead => read\n store owner=gamma term=2 rev=5 tower=98 => STANDBY->STANDBY",
-    );
-    check(
-        "node secondary knows\n chain tip=100 vote=99\n observed auto term=1 dead => read\n store owner=alpha term=1 rev=5 tower=98 => STANDBY->STANDBY",
-    );
+    for (node, chain, store) in [
+        ("", "behind=99", "tower=98"),
+        ("", "no-voter", "tower=98 => STANDBY->STANDBY"),
+        ("require-tower", "", "tower=none => promote; STANDBY->STANDBY"),
+        // The evidence is about an earlier owner.
+        ("", "", "term=2 tower=98"),
+        ("", "vote=99", "tower=98\n quarantined => true"),
+    ] {
+        check(&format!(
+            "node secondary knows {node}
+         chain tip=100 {chain}
+         observed auto term=1 dead => read
+         store owner=alpha {store}"
+        ));
+    }
 }
 
 #[test]
@@ -39,15 +42,17 @@ fn a_failed_automatic_failover_can_be_tried_again() {
         "node secondary knows
          chain tip=100
          observed auto term=1 dead                            => read
-         unavailable                               => STANDBY->STANDBY
-         observed auto term=1 dead                            => read
-         store owner=alpha term=1 rev=5 tower=98   => claim over term=1 rev=5
-         claim-unavailable                         => STANDBY->STANDBY
-         observed auto term=1 dead                            => claim over term=1 rev=5
+         unavailable
+         at 5000 => read
+         store owner=alpha term=1 rev=5 tower=98 => promote; claim over term=1 rev=5
+         claim-unavailable => STANDBY->STANDBY
+         at 9999
+         at 10000 => promote; claim over term=1 rev=5
          # The owner woke up meanwhile, and an operator ran `validator exit`.
          claim-refused owner=alpha:exit term=1 rev=6 tower=99 => STANDBY->STANDBY
-         observed auto term=1 dead                            => read
-         store owner=alpha:failure term=1 rev=6 tower=99 => claim over term=1 rev=6
+         observed auto term=1 released
+         at 15000 => read
+         store owner=alpha:failure term=1 rev=6 tower=99 => promote; claim over term=1 rev=6
          claim-refused owner=gamma term=2 rev=7    => STANDBY->STANDBY",
     );
 }
@@ -58,7 +63,7 @@ fn a_sticky_primary_may_promote_itself_too() {
         "node primary sticky
          chain tip=100                                        => read
          store owner=beta:secondary term=4 rev=70 tower=99    => STANDBY->STANDBY
-         observed auto term=4 dead                                       => claim over term=4 rev=70",
+         observed auto term=4 dead                                       => promote; claim over term=4 rev=70",
     );
 }
 
@@ -118,4 +123,3 @@ fn votes_of_an_owner_after_the_loss_do_not_move_the_safe_slot() {
          recover                                           => seen 1511, chain 1511, gossip none, safe from 2023",
     );
 }
-

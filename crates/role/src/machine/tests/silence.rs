@@ -21,15 +21,18 @@ const BESIDE_AN_OWNER: &str = "
 
 #[test]
 fn an_owner_whose_release_is_lost_writes_the_silence_until_it_is_stored() {
-    active_primary("", &format!(
-        "{RELEASE_LOST}
+    active_primary(
+        "",
+        &format!(
+            "{RELEASE_LOST}
          store owner=me term=1 rev=5 => silence over term=1 rev=5
          chain tip=101
          silence-failed
          at 800 => read
          store owner=me term=1 rev=5 => silence over term=1 rev=5
          silence-written term=2 => reply 1 STANDBY term=2 vote=none missed=0"
-    ));
+        ),
+    );
 }
 
 #[test]
@@ -68,7 +71,8 @@ fn an_owners_command_fails_if_another_machine_has_taken_over_unasked() {
 
 #[test]
 fn an_owner_that_has_lost_the_store_takes_any_unstaked_key_and_does_not_resume() {
-    active_primary("store-loss-standby",
+    active_primary(
+        "store-loss-standby",
         "record-timeout => lock; abandon-lead; halt-vote; ACTIVE->LOCKED
          leader-slot-done
          votes-settled => speak-as standby
@@ -127,7 +131,8 @@ fn a_silence_overrules_a_takeover() {
 
 #[test]
 fn the_command_succeeds_on_an_old_owner_that_is_slow_to_finish_a_handover() {
-    active_primary("loss-standby",
+    active_primary(
+        "loss-standby",
         "owner-changed owner=beta term=2 failback => ACTIVE->HALT_LEAD; halt-vote
          votes-settled => halt-lead
          at 400 => read
@@ -146,13 +151,16 @@ fn the_command_succeeds_on_an_old_owner_that_is_slow_to_finish_a_handover() {
 #[test]
 fn a_node_that_exits_confirms_only_a_recorded_silence() {
     for end in ["released => reply 1 LOCKED term=1 vote=none missed=0", "release-failed => refuse 1 Stopping"] {
-        active_primary("", &format!(
-            "set-identity junk => ACTIVE->HALT_LEAD; halt-lead
+        active_primary(
+            "",
+            &format!(
+                "set-identity junk => ACTIVE->HALT_LEAD; halt-lead
              shutdown
              leader-slot-done => HALT_LEAD->HALT_VOTE; halt-vote
              votes-settled => HALT_VOTE->LOCKED; lock; release 1
              {end}; exit 0"
-        ));
+            ),
+        );
     }
 }
 

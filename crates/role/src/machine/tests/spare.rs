@@ -35,6 +35,6 @@ fn a_sealed_store_is_claimed_by_nobody() {
     set_identity("may-adopt", "owner=none tower=95 file=99 sealed", "refuse 1 Quarantined");
     check("node primary\n chain tip=100 vote=90 => read\n store owner=none tower=95 sealed => STANDBY->STANDBY");
     check(
-        "node secondary knows\n chain tip=100\n observed auto term=1 dead => read\n store owner=alpha tower=95 sealed => STANDBY->STANDBY",
+        "node secondary knows\n chain tip=100\n observed auto term=1 dead => read\n store owner=alpha tower=95 sealed",
     );
 }

@@ -102,8 +102,6 @@ fn two_primaries_started_at_once_one_wins() {
          claim-refused owner=gamma term=1 rev=5 => STANDBY->STANDBY
          chain tip=101
          at 5000                              => read
-         store owner=gamma term=1 rev=5
-         chain tip=102                        => read
          store owner=gamma term=1 rev=5       => STANDBY->STANDBY",
     );
 }
@@ -113,11 +111,9 @@ fn a_crashed_primary_comes_back_over_its_own_dead_run() {
     check(
         "node primary
          chain tip=100                           => read
-         store owner=alpha term=4 rev=70 tower=99 => intent alpha term=4 rev=70 2000ms
-         intent-written
-         at 100                                  => read
-         store owner=alpha term=4 rev=70 tower=99
-         at 2000                                 => claim over term=4 rev=70",
+         store owner=alpha term=4 rev=70 tower=99 => STANDBY->STANDBY
+         observed term=4 dead => read
+         store owner=alpha term=4 rev=70 tower=99                                 => claim over term=4 rev=70",
     );
 }
 
@@ -155,7 +151,7 @@ fn the_report_counts_what_was_missed_whoever_asked() {
         "node primary
          report                                   => none
          chain tip=100                            => read
-         store owner=alpha term=4 rev=70 tower=99 => intent alpha term=4 rev=70 2000ms
+         store owner=beta:secondary term=4 rev=70 tower=99 => intent beta term=4 rev=70 2000ms
          intent-written
          chain tip=104
          at 2000                                  => claim over term=4 rev=70
@@ -183,6 +179,7 @@ fn the_secondary_never_claims_by_itself() {
          chain tip=100
          chain tip=200
          at 5000                                 => read
+         store owner=none
          at 60000                                => read",
     );
 }

@@ -47,15 +47,15 @@ fn what_is_refused_opens_nothing_or_turns_back() {
          set-identity junk require-tower account-of=another => open another
          opened another                         => read
          store owner=none                       => open; refuse 1 TowerMissing
-         opened
-         at 5000                                => read"
+         opened => STANDBY->STANDBY
+         at 5000 => read"
     ));
     check(&format!(
         "{ROTATED}
          set-identity junk account-of=another   => open another
          not-opened another                     => open; refuse 1 WrongStore
-         opened
-         at 5000                                => read"
+         opened => STANDBY->STANDBY
+         at 5000 => read"
     ));
 }
 

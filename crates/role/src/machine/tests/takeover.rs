@@ -66,8 +66,8 @@ fn an_owner_that_releases_before_we_know_that_our_intent_is_written() {
     secondary(
         "set-identity                                        => read
          store owner=alpha term=1 rev=5 tower=98             => intent alpha term=1 rev=5 2000ms
-         owner-changed owner=alpha:released term=1
-         intent-written                                      => read
+         owner-changed owner=alpha:released term=1 => read
+         intent-written
          store owner=alpha:released term=1 rev=9 tower=99    => claim over term=1 rev=9",
     );
 }
@@ -95,20 +95,15 @@ fn an_owner_that_shows_no_life_is_not_waited_for() {
          intent-written
          at 500                                              => read
          store owner=alpha term=1 rev=5 tower=98 beat=8
-         at 1050                                             => read
-         store owner=alpha term=1 rev=5 tower=98 beat=8
-         at 1150                                             => read
-         store owner=alpha term=1 rev=5 tower=98 beat=8      => claim over term=1 rev=5",
+         observed term=1
+         observed term=1 dead => claim over term=1 rev=5",
     );
     // It has been dead for so long that the store has forgotten its last beat.
     secondary(
         "set-identity                                        => read
          store owner=alpha term=1 rev=5 tower=98             => intent alpha term=1 rev=5 2000ms
-         intent-written
-         at 100                                              => read
-         store owner=alpha term=1 rev=5 tower=98
-         at 200                                              => read
-         store owner=alpha term=1 rev=5 tower=98             => claim over term=1 rev=5",
+         observed term=1 dead
+         intent-written => claim over term=1 rev=5",
     );
 }
 
@@ -212,7 +207,7 @@ fn set_identity_asked_again_joins_the_takeover_under_way() {
          set-identity                                     => read",
     );
     // A request is not a repeat if it names another identity, or requires a tower where the first did not.
-    secondary("set-identity => read\n set-identity junk => refuse 2 WrongVoteAccount");
+    secondary("set-identity => read\n set-identity junk => refuse 2 Busy");
     secondary(
         "set-identity => read\n store owner=none => claim over term=0 rev=0\n set-identity require-tower => refuse 2 Busy",
     );
@@ -362,7 +357,6 @@ fn an_unanswered_claim_is_gone_on_with_if_it_turns_out_to_be_ours() {
          store owner=alpha:released term=1 rev=5 tower=98 => claim over term=1 rev=5
          claim-unresolved                          => refuse 1 Unresolved
          at 100                                    => read
-         store owner=me term=2 rev=8 tower=98      => read
          # It is claimed anew, so that the tower is read under a compare.
          store owner=me term=2 rev=8 tower=98      => claim over term=2 rev=8
          claimed term=3 tower=98                   => STANDBY->ACQUIRED; adopt Store",

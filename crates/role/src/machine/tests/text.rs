@@ -45,7 +45,6 @@ pub fn check(case: &str) {
         }
         let (event, expected) = line.split_once("=>").unwrap_or((line, ""));
         let effects = harness.step(event.trim());
-        if effects != expected.trim() { println!("DIFF {number}: {} GOT {effects}", line.split_whitespace().collect::<Vec<_>>().join(" ")); continue; } //TEMP
         assert_eq!(effects, expected.trim(), "line {number}: `{line}`\nmachine: {:#?}", harness.machine);
     }
 }
@@ -78,7 +77,18 @@ pub fn run(lines: &[&str]) -> bool {
 }
 
 /// Events that answer everything that the machine can wait for, while the store is down.
-const WIND_DOWN: &[&str] = &["chain tip=9000", "after 30000", "unavailable", "intent-unavailable", "claim-unavailable", "leader-slot-done", "votes-settled", "release-failed", "speaking identity", "speaking standby"];
+const WIND_DOWN: &[&str] = &[
+    "chain tip=9000",
+    "after 30000",
+    "unavailable",
+    "intent-unavailable",
+    "claim-unavailable",
+    "leader-slot-done",
+    "votes-settled",
+    "release-failed",
+    "speaking identity",
+    "speaking standby",
+];
 
 impl Harness {
     fn step(&mut self, line: &str) -> String {
@@ -194,7 +204,7 @@ impl Harness {
                 }),
             }),
             "store" => Event::StoreRead { read: self.read, facts: Box::new(words.facts()) },
-            "stale-store" => Event::StoreRead { read: ReadId(0), facts: Box::new(words.facts()) },
+            "stale-store" => Event::StoreRead { read: ReadId(u64::MAX), facts: Box::new(words.facts()) },
             "unavailable" => Event::StoreUnavailable { call: StoreCall::Read(self.read), reason: "refused".into() },
             "intent-unavailable" => Event::StoreUnavailable { call: StoreCall::Intent, reason: "refused".into() },
             "claim-unavailable" => Event::StoreUnavailable { call: StoreCall::Claim, reason: "refused".into() },

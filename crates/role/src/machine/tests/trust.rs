@@ -14,9 +14,7 @@ fn no_tower_where_the_chain_has_votes_needs_a_persons_word() {
          quarantined => true",
     );
     check("node secondary\n chain tip=100 gossip=90\n set-identity => read\n store owner=none => refuse 1 Quarantined");
-    check(
-        "node secondary knows\n chain tip=100 vote=90\n observed auto term=1 dead => read\n store owner=alpha => STANDBY->STANDBY",
-    );
+    check("node secondary knows\n chain tip=100 vote=90\n observed auto term=1 dead => read\n store owner=alpha");
     // The owner of a store that lost its tower is no proof that all is well.
     check(
         "node secondary\n chain tip=100 vote=90\n set-identity => read\n store owner=alpha term=1 => refuse 1 Quarantined",
@@ -130,11 +128,8 @@ fn without_a_record_nobody_speaks_into_silence() {
              # It is tried again, and said once.
              at 5000                                 => read
              store owner=none
-             chain tip=0 silent needs-us {consensus} => read
-             store owner=none
-             at 10000                                => read
-             store owner=none
-             chain tip=0 silent needs-us begins {consensus} => read
+         chain tip=0 silent needs-us begins {consensus}
+         at 10000 => read
              store owner=none                        => claim over term=0 rev=0
              claimed term=1                          => STANDBY->ACQUIRED; adopt Fresh
              adopted                                 => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity"
@@ -160,8 +155,6 @@ fn a_cluster_that_waits_for_a_lost_record_gets_no_votes() {
          store owner=none                       => STANDBY->STANDBY
          chain tip=101 vote=90 alpenglow
          at 5000                                => read
-         store owner=none
-         chain tip=102 vote=90 alpenglow        => read
          store owner=none                       => claim over term=0 rev=0",
     );
     check("node primary adopts\n chain tip=100 needs-us vote=90 => read\n store owner=none => claim over term=0 rev=0");
@@ -181,8 +174,6 @@ fn the_last_vote_is_stated_where_the_cluster_waits() {
          override tower-forgotten                => read
          store owner=none tower=103 alpenglow
          at 5000                                => read
-         store owner=none tower=103 alpenglow
-         chain tip=100 needs-us vote=90 alpenglow => read
          store owner=none tower=103 alpenglow   => claim over term=0 rev=0
          claimed term=1 tower=103 alpenglow     => STANDBY->ACQUIRED; adopt Store",
     );
@@ -216,8 +207,8 @@ fn a_primary_that_gave_back_for_want_of_a_record_claims_once_blocks_become_final
          released                                   => LOCKED->STANDBY
          chain tip=10 alpenglow
          at 5000                                    => read
-         store owner=me:released term=1 rev=5
-         chain tip=11 alpenglow                     => read
+         store owner=me:failure term=1 rev=5
+         at 10000 => read
          store owner=me:released term=1 rev=5       => claim over term=1 rev=5",
     );
     check(
@@ -228,8 +219,8 @@ fn a_primary_that_gave_back_for_want_of_a_record_claims_once_blocks_become_final
          chain tip=9 needs-us alpenglow
          claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
          released                                   => LOCKED->STANDBY; refuse 1 NoRecord
-         at 5000                                    => read
-         store owner=me:released term=1 rev=5
+         at 60000 => read
+         store owner=me:failure term=1 rev=5
          chain tip=11 alpenglow",
     );
 }
@@ -252,8 +243,6 @@ fn a_block_of_its_own_that_the_store_does_not_know_says_that_the_identity_has_sp
          chain tip=0 silent needs-us begins own-block=1 alpenglow => read
          store owner=none                                       => STANDBY->STANDBY
          at 5000                                                => read
-         store owner=none w=3
-         chain tip=0 silent needs-us begins own-block=1 alpenglow => read
          store owner=none w=3                                   => claim over term=0 rev=0
          claimed term=1 w=3                                     => STANDBY->ACQUIRED; adopt Fresh",
     );

@@ -28,7 +28,9 @@ impl Oracle {
     /// Notes an event before the machine handles it.
     pub fn note(&mut self, event: &Event) {
         match event {
-            Event::ClaimDone(claim) if self.is_claim_sent => (self.claimed, self.is_claim_sent) = (Some(claim.term), false),
+            Event::ClaimDone(claim) if self.is_claim_sent => {
+                (self.claimed, self.is_claim_sent) = (Some(claim.term), false)
+            }
             Event::SetIdentity(request) => {
                 self.is_silence_stored &= !self.unanswered.is_empty();
                 self.is_silenced &= !request.candidate.names(&request.identity);
@@ -57,7 +59,8 @@ impl Oracle {
                 assert!(!self.is_unlocked && !self.is_silenced, "an active or silenced node claims");
                 (self.is_claim_sent, self.last_claim) = (true, Some(claim.options.clone()));
             }
-            Effect::WriteSilence(_) | Effect::SwitchNodeIdentity(NodeIdentity::Standby | NodeIdentity::StandbyAs(_)) => {
+            Effect::WriteSilence(_)
+            | Effect::SwitchNodeIdentity(NodeIdentity::Standby | NodeIdentity::StandbyAs(_)) => {
                 assert!(!self.is_unlocked, "the node acts as a standby while it can sign");
             }
             Effect::Exit { .. } => {

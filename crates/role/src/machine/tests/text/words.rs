@@ -3,16 +3,15 @@
 use {
     super::{ME, intent},
     std::{collections::BTreeMap, time::Duration},
-    tandem_monitor::observation::{Condition, Observation, OwnerEvidence},
-    tandem_types::MonoTime,
     tandem_coordination::{
         directives::{Command, Directives},
-        hints::HoldRecord,
         facts::{FileFacts, StoreFacts},
+        hints::HoldRecord,
         legacy,
     },
     tandem_fence::records::{Nonce, OwnerRecord, Preference, ReleaseCause},
-    tandem_types::{InstanceId, Term, UnixMillis},
+    tandem_monitor::observation::{Condition, Observation, OwnerEvidence},
+    tandem_types::{InstanceId, MonoTime, Term, UnixMillis},
 };
 
 const CAUSES: [(&str, ReleaseCause); 4] = [
@@ -86,7 +85,8 @@ impl<'a> Words<'a> {
 
     pub(super) fn observation(&self, now: MonoTime) -> Observation {
         let millis = |key| Duration::from_millis(self.number(key).unwrap_or(0));
-        let conditions = [("dead", Condition::Dead), ("released", Condition::Released), ("unhealthy", Condition::LosesVotes)];
+        let conditions =
+            [("dead", Condition::Dead), ("released", Condition::Released), ("unhealthy", Condition::LosesVotes)];
         let condition = conditions.iter().find(|(word, _)| self.has(word)).map_or(Condition::Works, |it| it.1);
         Observation {
             owner: self.number("term").map(|term| OwnerEvidence {
