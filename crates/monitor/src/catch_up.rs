@@ -5,7 +5,7 @@
 //! its own votes, have followed the tip for a while.
 //!
 //! ```text
-//!   nobody heard ── peers speak ───────> tip known ── tips come in on time for a while ──> follows
+//!   nobody heard ── peers vote ────────> tip known ── tips come in on time for a while ──> follows
 //!        └───────── peers stay silent ──────┐  └── near for longer, or nothing moves at all ──┘
 //!                                           └─> silence: no tip is known, so voting needs a vote history
 //! ```
@@ -27,18 +27,18 @@ pub struct Start {
     pub cluster: Cluster,
     /// The highest slot in the blockstore at start-up, which must be replayed first.
     pub replay_until: Slot,
-    /// So many slots behind is near the tip.
+    /// The most slots that a node near the tip may be behind.
     pub near_slots_max: u64,
 }
 
 /// The way in which this node enters the cluster, according to its flags.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cluster {
-    /// Entrypoints were named: there is one to join.
+    /// The node has entrypoints, so it joins an existing cluster.
     Joined,
-    /// It begins with this start of this node: nobody has voted in it.
+    /// This node's start creates the cluster, so nobody has voted in it.
     Begun,
-    /// Nothing. This node may be its first voter that comes again, and may have lost all that it knew.
+    /// The flags do not say. The node may be the bootstrap validator, restarting after it has lost its ledger.
     Unspecified,
     /// The cluster restarts after this slot, the newest one here. The other voters may have restarted already.
     Restarted(Slot),
@@ -57,26 +57,26 @@ impl Cluster {
 /// The node's view of the cluster at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClusterSample {
-    /// Highest slot replayed on the fork this node prefers.
+    /// The highest replayed slot on this node's preferred fork.
     pub tip: Slot,
     pub root: Slot,
-    /// Newest block that two thirds of the stake voted for, and that is replayed here.
+    /// The newest replayed block that two thirds of the stake have voted for.
     pub confirmed: Slot,
     /// The slot reached by a third of the stake or by this identity's owner, or 0 while that is unknown.
     pub cluster_tip: Slot,
-    /// Others than this node's own vote account have said where they are.
+    /// Whether votes of other vote accounts have shown the cluster's tip.
     pub others_heard: bool,
     /// The newest slot with a received shred. It comes from one leader, so it can delay a claim but never allow one.
     pub newest_shred: Slot,
-    /// Gossip knows somebody.
+    /// Whether gossip knows at least one peer.
     pub has_peers: bool,
-    /// Others with a third of the stake were asked for what comes after our blocks, and have heard the question.
+    /// Whether peers with a third of the stake have received our repair requests for newer blocks.
     pub others_asked: bool,
     /// Whether any certificate was seen, even a skip certificate, which proves that the cluster has begun.
     pub has_certificate: bool,
-    /// Is true if the cluster votes by Alpenglow.
+    /// Whether the cluster votes by Alpenglow.
     pub under_alpenglow: bool,
-    /// This node's vote account holds a third of the stake or more: without it nothing can be confirmed.
+    /// Whether this node's vote account has at least a third of the stake, so that no block is confirmed without it.
     pub holds_third: bool,
 }
 
@@ -85,15 +85,15 @@ pub struct ClusterSample {
 pub struct CatchUpStatus {
     /// The slots between our tip and the cluster's, or `u64::MAX` while that is unknown or replay has not begun.
     pub slots_behind: u64,
-    /// Nobody has said where the cluster is, and this node has waited for it long enough.
+    /// Whether no peer has reported the cluster's tip, although this node has waited long enough.
     pub is_silent: bool,
-    /// Nothing has come from anybody for a while: where the cluster is now, `slots_behind` does not say.
+    /// Whether no new shred or vote has arrived for a while, so that `slots_behind` is stale.
     pub is_deaf: bool,
     /// Whether the node is still closing in on the tip after its start. Its votes would come too late until then.
     pub arrives: bool,
-    /// Nothing was ever final, and nobody has more than this node.
+    /// Whether the cluster is new: no block was ever finalized, and no peer has blocks that this node lacks.
     pub begins: bool,
-    /// The root, or the confirmed block, moved lately.
+    /// Whether the root or the newest confirmed block has advanced recently.
     pub root_advancing: bool,
     /// Whether this node has watched for a while without seeing anything finalized. A new node cannot tell yet.
     pub stands_still: bool,
@@ -103,7 +103,7 @@ pub struct CatchUpStatus {
     pub root_needs_us: bool,
 }
 
-/// Looks again and again, and remembers since when things have been as they are.
+/// The tracker that derives a [`CatchUpStatus`] from frequent samples of the cluster.
 #[derive(Debug)]
 pub struct CatchUp {
     start: Start,
@@ -112,30 +112,30 @@ pub struct CatchUp {
     /// The last time our tip or the cluster's moved.
     moved_at: Option<MonoTime>,
     peers_since: Option<MonoTime>,
-    /// When others first said where they are, and whether they have gone on since.
+    /// When other voters were first heard, and whether their tip has advanced since.
     others_since: Option<MonoTime>,
-    others_go_on: bool,
-    /// The newest slot that was here at the start, as shreds or by a snapshot.
-    held: Option<Slot>,
-    /// Nobody has named a cluster, and none was found.
-    found_nothing: bool,
-    /// Since when there has been a shred that is newer than that, and than all that others have said.
-    outrun: ConditionTimer,
-    /// The cluster's tip was known once. From then on it is the others who say where it is.
+    have_others_advanced: bool,
+    /// The newest slot that the node had at start-up, from shreds or from a snapshot.
+    slot_at_start: Option<Slot>,
+    /// Whether the node has searched for a running cluster and found none.
+    found_no_cluster: bool,
+    /// The time since which a shred has been newer than both `slot_at_start` and the reported tip.
+    shred_ahead: ConditionTimer,
+    /// Whether the cluster's tip has ever been known. After that, only votes determine it.
     has_seen_tip: bool,
     has_arrived: bool,
-    /// When somebody, and be it this identity's own owner, last reached a newer slot.
+    /// When the cluster's tip last advanced, even if only by a vote of this identity's owner.
     reported_at: Option<MonoTime>,
-    /// Tips that were heard of and are not replayed yet, with the time they were first heard of; the oldest first.
+    /// The reported tips that are not replayed yet, oldest first, each with the time of its first report.
     awaited: VecDeque<(Slot, MonoTime)>,
     on_time: ConditionTimer,
     near: ConditionTimer,
-    /// Since when it would see that something becomes final.
+    /// The time since which this node would have noticed a finalized block.
     watches: ConditionTimer,
-    /// Since when gossip has had peers without a break.
+    /// The time since which gossip has had peers without a break.
     connected: ConditionTimer,
     polled_at: Option<MonoTime>,
-    /// This process stood still until then, and has had no news since that can be trusted to be of now.
+    /// When a pause of this process ended, until current data has arrived.
     woke_at: Option<MonoTime>,
     /// The end of the last pause of this process. Silence counts from here, because a paused process hears nothing.
     awake_since: MonoTime,
@@ -144,9 +144,9 @@ pub struct CatchUp {
 /// The state of this node's search for the cluster's tip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum TipState {
-    /// Not enough, so far.
+    /// The node has too little data so far.
     None,
-    /// Nothing, and it has listened for long enough.
+    /// The node has waited long enough, and no peer has reported a tip.
     Silence,
     Tip,
 }
@@ -161,10 +161,10 @@ impl CatchUp {
             moved_at: None,
             peers_since: None,
             others_since: None,
-            others_go_on: false,
-            held: None,
-            found_nothing: false,
-            outrun: ConditionTimer::default(),
+            have_others_advanced: false,
+            slot_at_start: None,
+            found_no_cluster: false,
+            shred_ahead: ConditionTimer::default(),
             has_seen_tip: false,
             has_arrived: false,
             reported_at: None,
@@ -179,12 +179,12 @@ impl CatchUp {
         }
     }
 
-    /// To be called many times a second: what happens between two looks is not seen.
+    /// Takes a sample and returns the status. It must be called many times a second.
     pub fn poll(&mut self, now: MonoTime, sample: &ClusterSample) -> CatchUpStatus {
         self.note_pause(now, sample);
         self.note(now, sample);
         let may_begin = matches!(self.start.cluster, Cluster::Unspecified | Cluster::Restarted(_));
-        self.found_nothing |= may_begin && self.finds_nothing(now);
+        self.found_no_cluster |= may_begin && self.finds_no_cluster(now);
         let tip_state = if sample.tip >= self.start.replay_until { self.tip_state(now) } else { TipState::None };
         self.has_seen_tip |= tip_state == TipState::Tip;
         let is_known = tip_state != TipState::None;
@@ -200,12 +200,12 @@ impl CatchUp {
         let root_advancing = self.finality_moved_at.is_some_and(|at| now.since(at) < FINALITY_STALE);
         let stands_still = !root_advancing && self.watches.lasts(now, FINALITY_STALE);
         self.connected.note(now, sample.has_peers);
-        let is_informed = self.connected.lasts(now, ALONE_AFTER) && !self.is_outrun(now);
+        let is_informed = self.connected.lasts(now, ALONE_AFTER) && !self.is_shred_ahead(now);
         CatchUpStatus {
             slots_behind: match tip_state {
                 TipState::None => u64::MAX,
                 TipState::Silence | TipState::Tip if is_silent || self.woke_at.is_some() => u64::MAX,
-                // A tip that nobody delivers is not the cluster's.
+                // A reported tip whose blocks no peer can deliver is ignored.
                 TipState::Silence | TipState::Tip if is_stuck => 0,
                 TipState::Silence | TipState::Tip => behind,
             },
@@ -226,8 +226,8 @@ impl CatchUp {
         if now.since(polled_at.unwrap_or(MonoTime::ZERO)) >= PAUSE_MIN {
             self.woke_at = polled_at.and(Some(now));
             self.awake_since = now;
-            for unbroken in [&mut self.outrun, &mut self.on_time, &mut self.near, &mut self.watches] {
-                unbroken.note(now, false);
+            for timer in [&mut self.shred_ahead, &mut self.on_time, &mut self.near, &mut self.watches] {
+                timer.note(now, false);
             }
         }
         let is_over = if sample.cluster_tip > self.seen.cluster_tip { FIRST_TIP_TTL } else { TIP_TTL };
@@ -242,10 +242,10 @@ impl CatchUp {
     fn note(&mut self, now: MonoTime, sample: &ClusterSample) {
         let before = std::mem::replace(&mut self.seen, *sample);
         // A third of the stake trails the newest leader only slightly. Before any vote is heard, each new shred counts.
-        let ahead = if sample.others_heard { NEWEST_AHEAD } else { 0 };
+        let ahead = if sample.others_heard { SHRED_AHEAD_SLOTS } else { 0 };
         let reported = sample.cluster_tip.max(sample.tip).saturating_add(ahead);
-        let held = *self.held.get_or_insert(sample.newest_shred.max(sample.tip));
-        self.outrun.note(now, sample.newest_shred > reported.max(held));
+        let slot_at_start = *self.slot_at_start.get_or_insert(sample.newest_shred.max(sample.tip));
+        self.shred_ahead.note(now, sample.newest_shred > reported.max(slot_at_start));
         if self.sees_finality(now) && (sample.root > before.root || sample.confirmed > before.confirmed) {
             self.finality_moved_at = Some(now);
         }
@@ -259,11 +259,11 @@ impl CatchUp {
         }
         if sample.others_heard {
             let since = *self.others_since.get_or_insert(now);
-            self.others_go_on |= sample.cluster_tip > before.cluster_tip && now.since(since) >= FIRST_TIP_TTL;
+            self.have_others_advanced |= sample.cluster_tip > before.cluster_tip && now.since(since) >= FIRST_TIP_TTL;
         }
         if sample.cluster_tip > before.cluster_tip {
             self.reported_at = Some(now);
-            // When it is full, the oldest alone say that we are late.
+            // Newer tips can be dropped, because the oldest one decides whether replay is late.
             if self.awaited.len() < AWAITED_MAX {
                 self.awaited.push_back((sample.cluster_tip, now));
             }
@@ -273,13 +273,13 @@ impl CatchUp {
         }
     }
 
-    /// Whether there is a cluster that this node comes to, or may be one.
+    /// Returns whether this node joins a cluster that is, or may be, running already.
     fn joins(&self) -> bool {
         match self.start.cluster {
             Cluster::Joined => true,
             Cluster::Begun => false,
-            Cluster::Unspecified => self.held == Some(0) && !self.found_nothing,
-            Cluster::Restarted(_) => !self.found_nothing,
+            Cluster::Unspecified => self.slot_at_start == Some(0) && !self.found_no_cluster,
+            Cluster::Restarted(_) => !self.found_no_cluster,
         }
     }
 
@@ -297,29 +297,29 @@ impl CatchUp {
             return TipState::Tip;
         }
         let listens_for = self.awake_for(now, self.peers_since.unwrap_or(MonoTime::ZERO));
-        let is_outrun = self.is_outrun(now);
+        let is_shred_ahead = self.is_shred_ahead(now);
         let is_enough = listens_for >= if self.seen.others_asked { ASKED_FOR } else { ALONE_AFTER };
         match self.seen.others_heard {
-            _ if is_outrun => TipState::None,
-            true if self.others_go_on || listens_for >= TIP_TTL => TipState::Tip,
-            // Where the owner has all the stake, nobody else is there to speak.
+            _ if is_shred_ahead => TipState::None,
+            true if self.have_others_advanced || listens_for >= TIP_TTL => TipState::Tip,
+            // If the identity has all the stake, its owner is the only voter.
             false if is_enough && self.reported_at.is_some_and(|at| now.since(at) < ALONE_AFTER) => TipState::Tip,
             false if is_enough => TipState::Silence,
             true | false => TipState::None,
         }
     }
 
-    fn is_outrun(&self, now: MonoTime) -> bool {
-        self.outrun.0.is_some() && !self.outrun.lasts(now, OUTRUN_MAX)
+    fn is_shred_ahead(&self, now: MonoTime) -> bool {
+        self.shred_ahead.0.is_some() && !self.shred_ahead.lasts(now, SHRED_AHEAD_WAIT_MAX)
     }
 
     /// Returns whether no peer has a block after the genesis or the restart. A live cluster's nodes contact its first
     /// voter by themselves. But they may be waiting for the first block, so the wait for their answer is bounded.
-    fn finds_nothing(&self, now: MonoTime) -> bool {
+    fn finds_no_cluster(&self, now: MonoTime) -> bool {
         let ClusterSample { tip, newest_shred, has_peers, others_asked, .. } = self.seen;
         let is_answered = others_asked || !has_peers;
         let first = self.start.cluster.first();
-        let wait_max = if is_answered { ALONE_AFTER } else { OUTRUN_MAX };
+        let wait_max = if is_answered { ALONE_AFTER } else { SHRED_AHEAD_WAIT_MAX };
         tip == first && newest_shred <= first && self.awake_for(now, MonoTime::ZERO) >= wait_max
     }
 
@@ -334,7 +334,7 @@ impl CatchUp {
         let is_quiet = self.moved_at.is_none_or(|at| self.awake_for(now, at) >= QUIET_FOR);
         let has_none = match tip_state {
             TipState::None => false,
-            TipState::Tip if !self.joins() => self.start.cluster == Cluster::Begun || self.found_nothing,
+            TipState::Tip if !self.joins() => self.start.cluster == Cluster::Begun || self.found_no_cluster,
             TipState::Tip => self.follows(now),
             TipState::Silence => others_asked && is_quiet,
         };
@@ -343,12 +343,12 @@ impl CatchUp {
         is_current && has_none && !has_certificate && root.max(confirmed) <= self.start.cluster.first()
     }
 
-    /// Nothing that was heard of has been waiting for long.
+    /// Returns whether every reported tip has been replayed within `LATE_AFTER`.
     fn is_on_time(&self, now: MonoTime) -> bool {
         self.awaited.front().is_none_or(|(_, at)| now.since(*at) <= LATE_AFTER)
     }
 
-    /// Where nothing becomes final, only following shows that this node is on the cluster's fork.
+    /// Returns whether replay keeps up with the tip. Without finality, only that shows that the fork is the cluster's.
     fn follows(&self, now: MonoTime) -> bool {
         !self.joins()
             || !self.seen.others_heard
@@ -356,7 +356,7 @@ impl CatchUp {
             || self.near.lasts(now, NEAR_FOR)
     }
 
-    /// Neither we nor the cluster get any further, and nothing becomes final: if it takes us to go on, then from here.
+    /// Returns whether replay, the cluster's tip and finality have all stopped, so that more waiting would not help.
     fn is_stuck(&self, now: MonoTime) -> bool {
         self.moved_at.is_some_and(|at| self.awake_for(now, at) >= STUCK_AFTER)
             && self.finality_moved_at.is_none_or(|at| now.since(at) >= STUCK_AFTER)
@@ -371,24 +371,24 @@ const TIP_TTL: Duration = Duration::from_millis(1_500);
 const FIRST_TIP_TTL: Duration = Duration::from_millis(250);
 /// The shortest pause after which the node is no longer near the tip, with slots of 200 ms.
 const PAUSE_MIN: Duration = Duration::from_millis(1_500);
-/// Peers that have not said anything by then have nothing to say, or cannot be heard.
+/// The time after which silent peers are taken to have no newer data, or to be unreachable.
 const ALONE_AFTER: Duration = Duration::from_secs(6);
 /// The shorter wait that replaces `ALONE_AFTER` once peers have received our repair requests.
 const ASKED_FOR: Duration = Duration::from_secs(3);
-/// Repair has brought what it was asked for by then.
+/// The time within which repair delivers the blocks that were requested.
 const QUIET_FOR: Duration = Duration::from_secs(2);
-/// A block is certified by the next ones, and the newest has only begun to come.
-const NEWEST_AHEAD: u64 = 4;
-/// For so long one leader can hold off a node that starts, by a shred for a slot that is far ahead.
-const OUTRUN_MAX: Duration = Duration::from_secs(20);
-/// Two slots: turbine and replay bring a block within one, repair within the next.
+/// The slots by which the newest shred may lead the reported tip, because later blocks carry a block's certificates.
+const SHRED_AHEAD_SLOTS: u64 = 4;
+/// The longest time for which a leader can delay a starting node with a shred that is far ahead.
+const SHRED_AHEAD_WAIT_MAX: Duration = Duration::from_secs(20);
+/// The time after which a reported block is late. Turbine and replay need one slot, and repair a second one.
 const LATE_AFTER: Duration = Duration::from_millis(800);
 const ON_TIME_FOR: Duration = Duration::from_secs(2);
-/// A machine that is always a little late is let in after this.
+/// The time after which a node that stays near the tip counts as following, even if it is always a little late.
 const NEAR_FOR: Duration = Duration::from_secs(20);
-/// Longer than repair needs for what anybody has.
+/// The time without progress after which a node is stuck. Repair fetches any available block sooner.
 const STUCK_AFTER: Duration = Duration::from_secs(20);
-/// The block that is under way, and the one that is being executed.
+/// The slots by which a node at the tip lags: one block is being received, and one is being replayed.
 const ARRIVED_WITHIN: u64 = 2;
 const AWAITED_MAX: usize = 64;
 

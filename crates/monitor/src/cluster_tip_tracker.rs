@@ -30,12 +30,12 @@ impl ClusterTipTracker {
     /// Notes a vote. Votes arrive out of order, so a lower slot only replaces one that has not been seen for a while.
     pub fn note(&mut self, now: MonoTime, vote_account: Pubkey, slot: Slot) {
         let latest = self.latest.entry(vote_account).or_insert(LatestVote { slot, at: now });
-        if slot >= latest.slot || now.since(latest.at) >= TAKEN_BACK_AFTER {
+        if slot >= latest.slot || now.since(latest.at) >= REPLACEABLE_AFTER {
             *latest = LatestVote { slot, at: now };
         }
     }
 
-    /// 0 while nobody knows. `stake_of` is the bank's; who has none is forgotten.
+    /// Returns the cluster's tip, or 0 while it is unknown. Vote accounts without stake are forgotten.
     pub fn slot(&mut self, stake_of: impl Fn(&Pubkey) -> u64, total: u64) -> Slot {
         self.latest.retain(|vote_account, _| stake_of(vote_account) > 0);
         self.reached(stake_of, total)
@@ -55,19 +55,19 @@ impl ClusterTipTracker {
             .filter(|(_, stake)| *stake > 0)
             .collect();
         by_slot.sort_unstable_by(|one, other| other.cmp(one));
-        let mut there = 0u128;
+        let mut stake_reached = 0u128;
         by_slot
             .into_iter()
             .find(|(_, stake)| {
-                there += u128::from(*stake);
-                there * 3 >= u128::from(total)
+                stake_reached += u128::from(*stake);
+                stake_reached * 3 >= u128::from(total)
             })
             .map_or(0, |(slot, _)| slot)
     }
 }
 
 /// The age at which a vote yields to a lower one. Gossip keeps votes for 15 s, but resends only missing ones.
-const TAKEN_BACK_AFTER: Duration = Duration::from_secs(5);
+const REPLACEABLE_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -77,31 +77,31 @@ mod tests {
         Pubkey::new_from_array([name; 32])
     }
 
-    /// `stakes` of voters 1, 2, … ; `latest` in order: (second, voter, slot).
+    /// Checks the tip for the `stakes` of voters 1, 2 and so on, after the votes `latest` as (second, voter, slot).
     fn check(stakes: &[u64], latest: &[(u64, u8, Slot)], expected: Slot) {
-        let mut reach = ClusterTipTracker::default();
+        let mut tracker = ClusterTipTracker::default();
         for (second, name, slot) in latest {
-            reach.note(MonoTime::from_millis(second * 1_000), voter(*name), *slot);
+            tracker.note(MonoTime::from_millis(second * 1_000), voter(*name), *slot);
         }
         let stake_of = |account: &Pubkey| stakes.get(usize::from(account.to_bytes()[0]) - 1).copied().unwrap_or(0);
-        assert_eq!(reach.slot(stake_of, stakes.iter().sum()), expected, "{stakes:?} {latest:?}");
+        assert_eq!(tracker.slot(stake_of, stakes.iter().sum()), expected, "{stakes:?} {latest:?}");
     }
 
     #[test]
-    fn the_slot_that_a_third_has_reached() {
+    fn the_tip_is_the_slot_that_a_third_of_the_stake_has_reached() {
         check(&[10, 25, 25, 40], &[(0, 1, 900), (0, 2, 41), (0, 3, 40), (0, 4, 38)], 41);
         check(&[10, 25, 25, 40], &[(0, 2, 41), (0, 3, 40), (0, 4, 38)], 40);
         check(&[10, 25, 25, 40], &[(0, 4, 38)], 38);
     }
 
     #[test]
-    fn whoever_has_less_than_a_third_changes_nothing() {
+    fn a_voter_with_less_than_a_third_cannot_move_the_tip() {
         let honest = [(0, 2, 40), (0, 3, 40), (0, 4, 40)];
         for far in [41, 300, 1 << 40, Slot::MAX] {
             let latest: Vec<_> = honest.into_iter().chain([(0, 1, far), (1, 1, far)]).collect();
             check(&[33, 25, 25, 17], &latest, 40);
             check(&[33, 67], &[(0, 1, far)], 0);
-            // Nor does it hold anybody up afterwards.
+            // The false vote does not affect later estimates either.
             check(&[33, 34, 33], &[(0, 1, far), (0, 2, 50), (0, 3, 50), (9, 2, 80), (9, 3, 80)], 80);
         }
     }
@@ -114,33 +114,33 @@ mod tests {
     }
 
     #[test]
-    fn votes_overtake_each_other_but_a_voter_can_take_its_word_back() {
+    fn a_lower_vote_replaces_a_higher_one_only_after_a_while() {
         check(&[1], &[(0, 1, 40), (1, 1, 39)], 40);
         check(&[1], &[(0, 1, 900), (2, 1, 41), (4, 1, 45), (6, 1, 50)], 50);
         check(&[1], &[(0, 1, 40), (2, 1, 40), (6, 1, 39)], 40);
     }
 
     #[test]
-    fn ones_own_votes_say_nothing_about_the_others() {
-        let mut reach = ClusterTipTracker::default();
+    fn the_tip_of_the_others_leaves_out_own_votes() {
+        let mut tracker = ClusterTipTracker::default();
         let stake_of = |account: &Pubkey| if *account == voter(1) { 40 } else { 20 };
-        reach.note(MonoTime::ZERO, voter(1), 90);
-        reach.note(MonoTime::ZERO, voter(2), 95);
-        assert_eq!(reach.slot(stake_of, 100), 90);
-        assert_eq!(reach.slot_of_others(Some(&voter(1)), stake_of, 100), 0, "a fifth of the stake is not a third");
-        reach.note(MonoTime::ZERO, voter(3), 93);
-        assert_eq!(reach.slot_of_others(Some(&voter(1)), stake_of, 100), 93);
-        assert_eq!(reach.slot(stake_of, 100), 93, "and nobody was forgotten");
+        tracker.note(MonoTime::ZERO, voter(1), 90);
+        tracker.note(MonoTime::ZERO, voter(2), 95);
+        assert_eq!(tracker.slot(stake_of, 100), 90);
+        assert_eq!(tracker.slot_of_others(Some(&voter(1)), stake_of, 100), 0, "a fifth of the stake is not a third");
+        tracker.note(MonoTime::ZERO, voter(3), 93);
+        assert_eq!(tracker.slot_of_others(Some(&voter(1)), stake_of, 100), 93);
+        assert_eq!(tracker.slot(stake_of, 100), 93, "and nobody was forgotten");
     }
 
     #[test]
-    fn it_goes_down_when_the_stakes_say_so() {
-        let mut reach = ClusterTipTracker::default();
-        reach.note(MonoTime::ZERO, voter(1), 90);
-        reach.note(MonoTime::ZERO, voter(2), 40);
-        assert_eq!(reach.slot(|_| 1, 2), 90);
-        assert_eq!(reach.slot(|account| if *account == voter(2) { 9 } else { 1 }, 10), 40);
-        assert_eq!(reach.slot(|_| 0, 0), 0);
-        assert_eq!(reach.slot(|_| 1, 2), 0, "who lost its stake is forgotten");
+    fn a_change_of_stakes_can_lower_the_tip() {
+        let mut tracker = ClusterTipTracker::default();
+        tracker.note(MonoTime::ZERO, voter(1), 90);
+        tracker.note(MonoTime::ZERO, voter(2), 40);
+        assert_eq!(tracker.slot(|_| 1, 2), 90);
+        assert_eq!(tracker.slot(|account| if *account == voter(2) { 9 } else { 1 }, 10), 40);
+        assert_eq!(tracker.slot(|_| 0, 0), 0);
+        assert_eq!(tracker.slot(|_| 1, 2), 0, "a voter without stake is forgotten");
     }
 }

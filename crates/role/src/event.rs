@@ -22,15 +22,15 @@ use {
     tandem_types::{ExitStatus, Pubkey, Slot, Term},
 };
 
-/// Identifies a request of the admin socket.
+/// The id of a request on the admin socket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RequestId(pub u64);
 
-/// Tells the answer to one `ReadStore` from the answer to an earlier one.
+/// The number that matches an answer with its `ReadStore`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ReadId(pub u64);
 
-/// Something that has happened.
+/// An input of the role machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
     /// Reports this node's view of the chain, several times in each slot.
@@ -184,7 +184,7 @@ pub enum NodeIdentity {
     StandbyAs(Pubkey),
 }
 
-/// Says where a new owner's vote history comes from.
+/// The source of a new owner's vote history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TowerSource {
     Store,
@@ -200,7 +200,7 @@ pub struct HandoverReport {
     pub role: RoleState,
     pub term: Term,
     pub last_vote_slot: Option<Slot>,
-    /// Counts the slots between the previous owner's last vote and the tip when this node may vote.
+    /// The number of slots between the previous owner's last vote and the tip when this node may vote.
     pub slots_missed: u64,
     /// The name of the living owner, if a request for silence has changed nothing because of it.
     pub other_owner: Option<String>,

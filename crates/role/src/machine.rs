@@ -52,7 +52,7 @@ pub struct Machine {
     out: Vec<Effect>,
     chain: ChainStatus,
     observed: Observation,
-    /// The tip goes back when another fork becomes the heaviest, but votes may have been cast up to this slot.
+    /// The highest tip so far. A fork switch can lower the tip, but votes may have been cast up to this slot.
     highest_tip: Slot,
     /// See [`Situation::is_starting`]. A node reclaims only once, or two machines would take turns.
     is_starting: bool,

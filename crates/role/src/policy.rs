@@ -196,7 +196,7 @@ fn retry_delay(failed_terms: u32) -> Duration {
 /// A machine that has asked for the identity claims it within this time and `HANDOVER_CALLS` store calls.
 const RESUME_AFTER: Duration = Duration::from_millis(1_900);
 const HANDOVER_CALLS: u32 = 5;
-/// A standby with a problem lets one without a problem go first.
+/// The delay by which a standby with a problem lets a healthy one go first.
 const UNFIT_DELAY: Duration = Duration::from_millis(250);
-/// A machine that has failed as the owner lets the others go first. Meanwhile it also hears of a duplicate instance.
+/// The delay by which a failed owner lets other machines go first. Meanwhile it also hears of a duplicate instance.
 const OWN_FAILURE_DELAY: Duration = Duration::from_secs(10);

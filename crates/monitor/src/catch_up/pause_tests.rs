@@ -25,27 +25,27 @@ fn asked() -> ClusterSample {
 
 #[test]
 fn a_pause_is_not_taken_for_a_cluster_that_has_not_begun() {
-    let begins = |catch_up_status: CatchUpStatus| catch_up_status.begins;
+    let begins = |status: CatchUpStatus| status.begins;
     assert_eq!(first_after_pause(Cluster::Joined, asked(), 100, begins), Some(3_000));
     assert_eq!(first_after_pause(Cluster::Unspecified, ClusterSample::default(), 100, begins), Some(6_000));
     assert_eq!(
         first_after_pause(Cluster::Unspecified, ClusterSample::default(), 0, begins),
         Some(6_000),
-        "before the first look"
+        "before the first poll"
     );
 }
 
 #[test]
 fn a_cluster_that_had_not_begun_may_have_begun_during_the_pause() {
     for cluster in [Cluster::Begun, Cluster::Unspecified] {
-        assert_eq!(first_after_pause(cluster, asked(), 10_000, |catch_up_status| catch_up_status.begins), Some(1_500));
+        assert_eq!(first_after_pause(cluster, asked(), 10_000, |status| status.begins), Some(1_500));
     }
 }
 
 #[test]
 fn a_pause_is_not_taken_for_silence() {
     assert_eq!(
-        first_after_pause(Cluster::Joined, asked(), 100, |catch_up_status| catch_up_status.is_silent),
+        first_after_pause(Cluster::Joined, asked(), 100, |status| status.is_silent),
         Some(3_000)
     );
 }
@@ -54,16 +54,16 @@ fn a_pause_is_not_taken_for_silence() {
 fn a_pause_is_not_taken_for_a_halted_cluster() {
     let near = ClusterSample { tip: 50, cluster_tip: 50, others_heard: true, holds_third: true, ..asked() };
     assert_eq!(
-        first_after_pause(Cluster::Joined, near, 3_000, |catch_up_status| catch_up_status.stands_still),
+        first_after_pause(Cluster::Joined, near, 3_000, |status| status.stands_still),
         Some(15_000)
     );
     assert_eq!(
-        first_after_pause(Cluster::Joined, near, 3_000, |catch_up_status| catch_up_status.root_needs_us),
+        first_after_pause(Cluster::Joined, near, 3_000, |status| status.root_needs_us),
         Some(2_000)
     );
     let far = ClusterSample { cluster_tip: 500, ..near };
     assert_eq!(
-        first_after_pause(Cluster::Joined, far, 3_000, |catch_up_status| catch_up_status.root_needs_us),
+        first_after_pause(Cluster::Joined, far, 3_000, |status| status.root_needs_us),
         Some(20_000)
     );
 }

@@ -52,8 +52,8 @@ pub(super) fn check(start: &str, lines: &str) {
                 None => panic!("unknown word `{word}`"),
             }
         }
-        let catch_up_status = catch_up.poll(MonoTime::from_millis(at), &sample);
-        assert_eq!(text(&catch_up_status), expected.trim(), "`{line}`: {catch_up:#?}");
+        let status = catch_up.poll(MonoTime::from_millis(at), &sample);
+        assert_eq!(text(&status), expected.trim(), "`{line}`: {catch_up:#?}");
     }
 }
 
@@ -69,24 +69,24 @@ fn set(sample: &mut ClusterSample, key: &str, value: u64) {
     }
 }
 
-fn text(catch_up_status: &CatchUpStatus) -> String {
-    let behind = match catch_up_status.slots_behind {
+fn text(status: &CatchUpStatus) -> String {
+    let behind = match status.slots_behind {
         u64::MAX => "unknown".to_owned(),
         slots => format!("behind {slots}"),
     };
     let more = [
-        (catch_up_status.is_silent, ", silent"),
-        (catch_up_status.arrives && catch_up_status.slots_behind <= 8, ", arrives"),
-        (catch_up_status.begins, ", begins"),
-        (catch_up_status.root_advancing, ", final moves"),
-        (catch_up_status.root_needs_us, ", needed"),
+        (status.is_silent, ", silent"),
+        (status.arrives && status.slots_behind <= 8, ", arrives"),
+        (status.begins, ", begins"),
+        (status.root_advancing, ", final moves"),
+        (status.root_needs_us, ", needed"),
     ];
     more.into_iter().filter(|(holds, _)| *holds).fold(behind, |text, (_, more)| text + more)
 }
 
-/// All begin with block 50, and one of them may come when the others have gone on.
+/// All nodes restart from block 50, and one of them may start after the others have moved on.
 #[test]
-fn a_restarted_cluster_begins_anew_once() {
+fn a_restarted_cluster_counts_as_new_until_peers_have_moved_on() {
     const HERE: &str = "0 tip=50 root=50 confirmed=50 newest=50";
     check("restarted", &format!("{HERE} => unknown\n 5980 => unknown\n 6000 => behind 0, begins, needed"));
     check(
@@ -115,23 +115,23 @@ fn a_restarted_first_node_replays_its_ledger_first() {
     );
 }
 
-/// Its unit file names no entrypoints, at this start as at the first.
+/// The bootstrap validator has no entrypoints, at a restart just as at its first start.
 #[test]
-fn a_first_voter_that_has_lost_all_looks_for_its_cluster() {
-    check("unsaid", "0 third => unknown\n 5980 => unknown\n 6000 => behind 0, begins, needed");
-    // One that has its ledger, or a snapshot, has something to go on from.
-    check("unsaid", "0 third newest=50 tip=50 => behind 0, needed");
-    check("unsaid", "0 third root=50 tip=50 => behind 0, final moves, needed");
+fn a_bootstrap_validator_with_an_empty_ledger_searches_for_its_cluster() {
+    check("unspecified", "0 third => unknown\n 5980 => unknown\n 6000 => behind 0, begins, needed");
+    // A node with a ledger or a snapshot continues from there.
+    check("unspecified", "0 third newest=50 tip=50 => behind 0, needed");
+    check("unspecified", "0 third root=50 tip=50 => behind 0, final moves, needed");
     check(
-        "unsaid",
+        "unspecified",
         "0     third             => unknown
          2000  peers             => unknown
-         # They may be waiting for the first block.
+         # The peers may be waiting for the first block.
          19980                   => unknown, silent, needed
          20000                   => behind 0, begins, needed",
     );
     check(
-        "unsaid",
+        "unspecified",
         "0     third             => unknown
          2000  peers             => unknown
          4000  newest=3 tip=3    => unknown
@@ -146,14 +146,14 @@ fn silence_is_not_slot_zero() {
         "0     third            => unknown
          300   peers            => unknown
          6280                   => unknown
-         # Peers that say nothing for so long have nothing to say, or nobody to hear it.
+         # Peers that are silent for this long have no newer data, or are unreachable.
          6300                   => unknown, silent, needed
-         # Only where they were asked, and have no more, is that a beginning.
+         # The cluster counts as new only once peers were asked for blocks and have none.
          6320  asked            => unknown, silent, begins, needed
          6340  tip=3            => unknown, silent, needed
          8320                   => unknown, silent, needed
          8340                   => unknown, silent, begins, needed
-         # Nor is it, where others have certified that slots were skipped.
+         # A skip certificate proves that the cluster is not new.
          8350  certified        => unknown, silent, needed
          8360  root=1           => unknown, silent, final moves, needed",
     );
@@ -167,7 +167,7 @@ fn a_block_after_the_first_leader_window_proves_that_alpenglow_votes_were_cast()
 }
 
 #[test]
-fn who_was_asked_and_says_nothing_has_nothing() {
+fn silent_peers_that_were_asked_for_blocks_shorten_the_wait() {
     check(
         "joins",
         "0     third => unknown
@@ -189,7 +189,7 @@ fn a_node_that_finds_nobody_is_alone() {
 }
 
 #[test]
-fn finality_in_what_the_ledger_held_is_not_the_clusters() {
+fn finality_in_the_local_blockstore_does_not_count() {
     check(
         "joins",
         "0     root=40 confirmed=60 tip=61 => unknown
@@ -205,12 +205,12 @@ fn blocks_that_come_before_anybody_is_heard_do_not_tell_where_the_cluster_is() {
         "joins",
         "0     peers tip=60                => unknown
          7000                              => unknown, silent
-         # After a cut, blocks can be there before the votes.
+         # After a partition, blocks can arrive before the votes.
          7400  root=41 confirmed=62 tip=63 => unknown, silent
          7800  heard=90                    => behind 27
          8200  root=42 confirmed=64 tip=65 => behind 25, final moves",
     );
-    // Long enough for the silence to count, and still the ledger's own blocks.
+    // The wait for peers is over, but the node is still replaying its own blockstore.
     check(
         "joins replay=90",
         "0     third tip=60                => unknown
@@ -221,7 +221,7 @@ fn blocks_that_come_before_anybody_is_heard_do_not_tell_where_the_cluster_is() {
 }
 
 #[test]
-fn peers_have_a_moment_to_tell_the_tip() {
+fn the_tip_is_known_after_peers_have_had_time_to_report_it() {
     check(
         "joins",
         "300   peers heard=3 third => unknown
@@ -235,7 +235,7 @@ fn a_vote_that_is_cast_while_it_listens_tells_the_tip_sooner() {
     check(
         "joins",
         "300   peers             => unknown
-         # What a peer had in store, in whatever order.
+         # The peer's old votes arrive first, in any order.
          400   heard=80          => unknown
          450   heard=83          => unknown
          640                     => unknown
@@ -244,7 +244,7 @@ fn a_vote_that_is_cast_while_it_listens_tells_the_tip_sooner() {
 }
 
 #[test]
-fn ones_own_votes_are_no_sign_of_the_others_but_what_they_name_is_to_be_reached() {
+fn own_votes_set_a_slot_to_reach_but_do_not_count_as_peers() {
     check(
         "joins",
         "300   peers own=20 third tip=3 => unknown
@@ -255,12 +255,12 @@ fn ones_own_votes_are_no_sign_of_the_others_but_what_they_name_is_to_be_reached(
 }
 
 #[test]
-fn a_joiner_has_to_bring_in_what_it_heard_of_and_then_keep_up() {
+fn a_joining_node_must_replay_the_reported_tip_and_then_keep_up() {
     check(
         "joins",
         "300   peers third heard=3    => unknown
          1800                         => behind 3, arrives
-         # Repair brings it; from now on each block comes while the next is made.
+         # Repair delivers the missing blocks, and then each block arrives while the next one is produced.
          2000  tip=3 heard=4          => behind 1
          2400  tip=4 heard=5          => behind 1
          2800  tip=5 heard=6          => behind 1
@@ -272,7 +272,7 @@ fn a_joiner_has_to_bring_in_what_it_heard_of_and_then_keep_up() {
 }
 
 #[test]
-fn a_block_that_is_late_begins_the_watch_anew() {
+fn a_late_block_restarts_the_wait() {
     check(
         "joins",
         "0     peers third heard=3 tip=3 => unknown
@@ -296,43 +296,43 @@ fn the_first_blocks_of_the_first_voter_are_not_passed_over() {
 }
 
 #[test]
-fn a_machine_that_is_always_a_little_late_is_let_in() {
+fn a_node_that_is_always_a_little_late_counts_as_following() {
     check(
         "joins",
         "0      peers third tip=2..52 heard=5..55 => unknown
          20000  tip=52..60 heard=55..63           => behind 3
-         # Known since the first vote that was cast while it listened, 0.4 s.
+         # The tip has been known since the first new vote, at 0.4 s.
          20380                                    => behind 3
          20400                                    => behind 3, begins, needed",
     );
 }
 
 #[test]
-fn a_tip_that_nobody_can_deliver_does_not_hold_us_for_ever() {
+fn a_tip_that_no_peer_can_deliver_is_ignored_after_a_while() {
     check(
         "joins",
         "0      peers third heard=900 => unknown
          2000   tip=20                => behind 880
          21980                        => behind 880
          22000                        => behind 0, needed
-         # Once the cluster goes on after all, it is to be followed.
+         # When the cluster advances again, the node must catch up with it.
          23000  heard=901             => behind 881",
     );
 }
 
 #[test]
-fn while_the_cluster_goes_on_it_is_to_be_followed_however_long_that_takes() {
+fn a_node_behind_an_advancing_cluster_never_counts_as_stuck() {
     check("joins", "0 peers third heard=900..1100 => unknown\n 80000 => behind 1100");
 }
 
 #[test]
-fn whom_the_cluster_does_not_need_waits_for_finality() {
+fn a_small_voter_waits_for_finality() {
     check(
         "joins",
         "0      peers heard=4 tip=4 confirmed=2 => unknown
          2000                             => behind 0
          60000                            => behind 0
-         # Two thirds voted for what is replayed here: no need to wait thirty-two slots for the first root.
+         # A confirmed block suffices, so the node need not wait 32 slots for its first root.
          60400  tip=5 heard=5 confirmed=5 => behind 0, final moves
          75380                            => behind 0, final moves
          75400                            => behind 0
@@ -341,38 +341,38 @@ fn whom_the_cluster_does_not_need_waits_for_finality() {
 }
 
 #[test]
-fn a_cluster_that_stands_still_is_no_reason_to_claim_for_whom_it_does_not_need() {
+fn a_small_voter_behind_a_stalled_cluster_is_not_caught_up() {
     check("joins", "0 peers heard=900 tip=20 => unknown\n 60000 => behind 880");
 }
 
-/// An empty ledger under Alpenglow: repair brings the first blocks, and with each the certificate of its time.
+/// With an empty ledger under Alpenglow, repair delivers the oldest blocks first, with their old certificates.
 #[test]
-fn news_of_long_ago_is_no_news() {
+fn certificates_in_old_blocks_do_not_show_the_tip() {
     check(
         "joins",
         "300   peers newest=40                 => unknown
          400   heard=1..30 tip=0..29 newest=46 => unknown
          2000                                  => unknown
-         # The first block of today that came whole.
+         # The first current block has arrived completely.
          2020  heard=41                        => unknown
          2040  heard=42                        => behind 13",
     );
 }
 
 #[test]
-fn one_leader_holds_off_nobody_for_long() {
+fn a_shred_far_ahead_delays_a_start_only_for_a_limited_time() {
     check(
         "joins",
         "300   peers newest=4000 heard=5 tip=5 => unknown
          20280                                 => unknown
          20300                                 => behind 0
-         # Once the others are known, it is they who say where the cluster is.
+         # Once the tip is known, only votes move it.
          20400 newest=8000                     => behind 0",
     );
 }
 
 #[test]
-fn what_the_ledger_held_of_the_next_slot_is_no_news() {
+fn shreds_from_before_the_start_do_not_delay_it() {
     let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 60, near_slots_max: 8 });
     let sample = ClusterSample {
         tip: 60,

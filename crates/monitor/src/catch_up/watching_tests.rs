@@ -3,7 +3,7 @@
 use super::{tests::check, *};
 
 #[test]
-fn a_number_is_of_now_or_it_is_old() {
+fn a_node_without_new_data_reports_that_it_is_deaf() {
     let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
     let heard =
         |tip| ClusterSample { tip, cluster_tip: tip, others_heard: true, has_peers: true, ..ClusterSample::default() };
@@ -18,9 +18,9 @@ fn a_number_is_of_now_or_it_is_old() {
     assert_eq!(deaf_from, Some(14_800));
 }
 
-/// A standby whose identity has all the stake: what it hears is its own owner, and nobody else.
+/// A standby whose identity has all the stake hears only the owner's votes.
 #[test]
-fn an_owner_that_goes_on_is_no_silence() {
+fn the_owners_votes_show_the_tip_if_nobody_else_votes() {
     check(
         "joins",
         "300   peers third own=3..21 tip=2..20 => unknown
@@ -31,10 +31,10 @@ fn an_owner_that_goes_on_is_no_silence() {
 
 /// A node that has just started has seen nothing finalized, whatever the cluster's state is.
 #[test]
-fn a_cluster_stands_still_for_whom_has_watched_it() {
+fn a_standstill_is_reported_only_after_watching_the_cluster() {
     let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
     let stands_still_from = (0..=2_500).map(|step| 20 * step).find(|ms| {
-        // It goes on for ten seconds, and this node sees it from the second second on.
+        // The cluster advances for ten seconds, and this node hears it after two.
         let tip = (*ms).min(10_000) / 400;
         let has_come = *ms >= 2_000;
         let root = if has_come { tip } else { 0 };
@@ -53,7 +53,7 @@ fn a_cluster_stands_still_for_whom_has_watched_it() {
 
 /// A claim based on a view from before a pause would mistake the last owner's votes for a twin's, and wait too briefly.
 #[test]
-fn after_a_pause_nobody_knows_where_the_cluster_is() {
+fn after_a_pause_the_clusters_tip_is_unknown() {
     let known_again = |pause_ms: u64, cluster_tip: fn(u64) -> Slot| {
         let mut catch_up = CatchUp::new(Start { cluster: Cluster::Joined, replay_until: 0, near_slots_max: 8 });
         let mut poll = |ms, cluster_tip| {
@@ -65,8 +65,8 @@ fn after_a_pause_nobody_knows_where_the_cluster_is() {
         let after = (0..200).map(|step| 20 * step).map(|ms| (ms, poll(10_000 + pause_ms + ms, cluster_tip(ms))));
         after.into_iter().find(|(_, behind)| *behind != u64::MAX)
     };
-    assert_eq!(known_again(1_000, |_| 50), Some((0, 0)), "a moment's delay is none");
-    // What waited in the socket, then a vote of now.
+    assert_eq!(known_again(1_000, |_| 50), Some((0, 0)), "a short delay is no pause");
+    // Old votes from the socket's buffer arrive first, and then a current one.
     assert_eq!(known_again(20_000, |ms| if ms < 400 { 50 + ms.min(40) / 20 } else { 100 }), Some((400, 50)));
     assert_eq!(known_again(20_000, |_| 50), Some((1_500, 0)), "the cluster may have stood still as well");
 }

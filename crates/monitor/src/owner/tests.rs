@@ -43,7 +43,7 @@ struct Model {
     /// The owner records votes although it writes no heartbeat.
     records_votes: bool,
     term: u64,
-    sign: Revision,
+    heartbeat_at: Revision,
     probe_sent_at: Option<u64>,
 }
 
@@ -68,7 +68,7 @@ impl Model {
             loses_blocks: false,
             records_votes: false,
             term: 1,
-            sign: 1,
+            heartbeat_at: 1,
             probe_sent_at: None,
         };
         assert_eq!(model.run(START), None);
@@ -76,10 +76,10 @@ impl Model {
     }
 
     fn beat(&self) -> HeartbeatRecord {
-        let tip = self.sign.min(self.halts_at).min(self.stuck_at) / SLOT_MS;
+        let tip = self.heartbeat_at.min(self.halts_at).min(self.stuck_at) / SLOT_MS;
         HeartbeatRecord {
             term: Term(self.term),
-            beat: self.sign / 150,
+            beat: self.heartbeat_at / 150,
             tip,
             may_vote: true,
             finalizes: true,
@@ -87,7 +87,7 @@ impl Model {
         }
     }
 
-    fn pulse(&self) -> PairActivity {
+    fn activity(&self) -> PairActivity {
         let (term, instance) = (self.term, "01".repeat(16));
         let json = format!(
             r#"{{"term":{term},"instance":"{instance}","host":"alpha","version":"","standby_identity":"",
@@ -98,10 +98,10 @@ impl Model {
             PresenceRecord { role, asks_for_handover: self.loses_blocks, problem_kinds, ..Default::default() };
         PairActivity {
             owner: Some(Versioned { value: OwnerRecord::decode(json.as_bytes()).unwrap(), mod_revision: 1 }),
-            beat: Some(Versioned { value: self.beat(), mod_revision: self.sign }),
+            beat: Some(Versioned { value: self.beat(), mod_revision: self.heartbeat_at }),
             owner_presence: self.is_present.then_some(presence),
-            newest_owner_write: self.sign,
-            vote_revision: if self.records_votes { self.now / SLOT_MS * SLOT_MS } else { self.sign + 1 },
+            newest_owner_write: self.heartbeat_at,
+            vote_revision: if self.records_votes { self.now / SLOT_MS * SLOT_MS } else { self.heartbeat_at + 1 },
             ..PairActivity::default()
         }
     }
@@ -129,12 +129,12 @@ impl Model {
         let (ms, now) = (self.now, at(self.now));
         let is_up = !self.outage.contains(&ms);
         if is_up && ms.is_multiple_of(150) && !self.silent.contains(&ms) {
-            self.sign = ms;
+            self.heartbeat_at = ms;
             self.monitor.note_heartbeat(&self.beat());
             self.monitor.note_write(now, ms);
         }
         if is_up && ms.is_multiple_of(1_000) {
-            self.monitor.note_read(now, &self.pulse());
+            self.monitor.note_read(now, &self.activity());
         }
         let tip = if self.gap.contains(&ms) { self.gap.start } else { ms.min(self.halts_at) } / SLOT_MS;
         let is_rewarded = |slot: &Slot| !self.lost_votes.contains(&(slot * SLOT_MS));
@@ -163,7 +163,7 @@ impl Model {
         if let Some(sent) = self.probe_sent_at {
             let is_answered = ms >= sent.max(served_from) + self.call_ms;
             if is_answered || ms >= sent + 200 + 2 * self.call_ms {
-                self.monitor.note_probe(at(sent), now, is_answered.then(|| self.pulse()).as_ref());
+                self.monitor.note_probe(at(sent), now, is_answered.then(|| self.activity()).as_ref());
                 self.probe_sent_at = None;
             }
         }
@@ -177,7 +177,7 @@ impl Model {
 
     fn change_owner(&mut self) {
         self.term += 1;
-        self.monitor.note_read(at(self.now), &self.pulse());
+        self.monitor.note_read(at(self.now), &self.activity());
     }
 
     fn observation(&self) -> Option<OwnerEvidence> {

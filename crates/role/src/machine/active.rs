@@ -12,7 +12,7 @@ pub(super) struct ActiveOwner {
     pub must_announce: bool,
     pub doubt: Option<StopCause>,
     pub alarmed_at: Option<MonoTime>,
-    /// Counts the decisions in a row whose vote was not sent.
+    /// The number of decisions in a row whose vote was not sent.
     pub unsent: u32,
 }
 
@@ -41,7 +41,7 @@ impl Machine {
         }
     }
 
-    /// An owner that looks alive and cannot vote steps down, because another machine may do better.
+    /// Counts a vote that was not sent. An owner that keeps failing steps down, because another machine may do better.
     pub(super) fn vote_not_sent(&mut self, error: &str) {
         let State::Active(active) = &mut self.state else { return };
         active.unsent += 1;
@@ -58,7 +58,7 @@ impl Machine {
         self.step_down(self.config.intent_deadline, end, ReleaseCause::Failure, reason);
     }
 
-    /// The voter has stopped, so an owner that stayed ACTIVE would look alive and never vote again.
+    /// Handles a voter that has stopped. An owner that stayed ACTIVE would look alive and never vote again.
     pub(super) fn history_unusable(&mut self, mut reason: String, safe_from: Option<Slot>) {
         reason.extend(safe_from.map(|slot| format!(" (voting is safe again from slot {slot})")));
         self.cancel_takeover(RefusalKind::Quarantined.because(&reason, RECOVER));
@@ -114,5 +114,5 @@ impl Machine {
     }
 }
 
-/// This is the depth of Tower BFT's vote threshold. Beyond it, the lockouts of unseen votes begin to matter.
+/// The unsent votes after which an owner steps down. Beyond Tower BFT's threshold depth, their lockouts matter.
 const UNSENT_MAX: u32 = 8;

@@ -106,5 +106,5 @@ pub(super) fn stopping() -> RoleRefusal {
 const WAIT: &str = "wait for it to end, then ask again";
 const AWAIT_ROOT: &str = "it releases that identity as soon as the root shows the change: then ask again, or ask \
                           another machine";
-/// More requests at once come from a runaway script, and are refused.
+/// The most repeats of a command that can wait at once. More come from a runaway script, and are refused.
 const REPEATS_MAX: usize = 64;

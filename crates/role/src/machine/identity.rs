@@ -46,7 +46,7 @@ impl Machine {
         self.out.push(Effect::OpenStore { identity });
     }
 
-    /// Answers come in order, so those that arrive before the new store is open are about the previous one.
+    /// Returns whether an event is from the previous store, as are all answers that arrive before the new one is open.
     pub(super) fn is_about_previous_store(&self, event: &Event) -> bool {
         use Event::{IntentSeen, OwnerChanged, StoreQuarantined, StoreRead, StoreUnavailable};
         let is_answer = matches!(event, StoreRead { .. } | StoreUnavailable { .. } | StoreQuarantined { .. });

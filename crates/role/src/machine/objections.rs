@@ -157,7 +157,7 @@ impl Machine {
         self.chain.begins && self.newest_known_vote().is_none() && !self.has_unknown_block()
     }
 
-    /// A block that was not claimed in this store was made by a process that has probably voted too.
+    /// Returns whether the identity has made a block without this store, in which case it has probably voted too.
     fn has_unknown_block(&self) -> bool {
         self.chain.own_block > self.store.seen.watermark
     }

@@ -261,5 +261,5 @@ impl Machine {
 }
 
 pub(super) const ASK_AGAIN: &str = "look at `failover status` before you ask again";
-/// No owner claims leader slots this far ahead.
+/// The most slots for which an old owner goes on producing. No owner claims leader slots this far ahead.
 const FINISHED_SLOTS_MAX: u64 = 32;

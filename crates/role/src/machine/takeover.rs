@@ -21,7 +21,7 @@ pub(super) struct Takeover {
     hold_until: Slot,
     /// No earlier owner can have voted for a later slot.
     earlier_votes_until: Slot,
-    /// Is true if nobody can have voted before.
+    /// Whether nobody can have voted before.
     is_new_cluster: bool,
     is_last_vote_replayed: bool,
     /// From this slot on, no lockout of the adopted tower binds.

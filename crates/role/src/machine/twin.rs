@@ -9,7 +9,7 @@ use {super::*, active::StopCause};
 /// A vote that a new owner has seen before its first signature, and that is not in its vote history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct ForeignVote {
-    /// Is true if no earlier owner can have cast it.
+    /// Whether no earlier owner can have cast it.
     pub is_after_claim: bool,
     pub slot: Slot,
 }

@@ -1,4 +1,4 @@
-//! Why the identity is released, the handover from an unhealthy owner, and handovers with a distant store.
+//! Tests the causes of a release, the handover from an unhealthy owner, and handovers with a distant store.
 
 use super::{
     states::{active_primary, secondary},
@@ -9,7 +9,7 @@ use super::{
 fn a_release_says_whether_an_operator_decided_it() {
     for (event, cause) in [
         ("shutdown", "Exit"),
-        ("set-identity junk", "Silence"),
+        ("set-identity other-key", "Silence"),
         ("intent term=1", "Handover"),
         ("intent term=1 failback", "Failback"),
         ("intent term=1 unhealthy", "Failure"),
@@ -42,16 +42,16 @@ fn an_unhealthy_owner_is_asked_and_then_stands_by_instead_of_exiting() {
     check(
         "node secondary knows
          chain tip=100
-         observed auto term=1 unhealthy                         => read
-         store owner=alpha term=1 rev=5 tower=98 beat=7   => promote; intent alpha term=1 rev=5 2000ms",
+         observed auto term=1 unhealthy                 => read
+         store owner=alpha term=1 rev=5 tower=98 beat=7 => promote; intent alpha term=1 rev=5 2000ms",
     );
     active_primary(
         "",
         "intent term=1 unhealthy => ACTIVE->HALT_LEAD; halt-lead
          leader-slot-done        => HALT_LEAD->HALT_VOTE; halt-vote
          votes-settled           => HALT_VOTE->LOCKED; lock; release 1
-         released                => speak-as standby
-         speaking standby        => LOCKED->STANDBY
+         released                => gossip-as standby
+         switched standby        => LOCKED->STANDBY
          chain tip=101",
     );
 }
@@ -61,14 +61,14 @@ fn an_old_owner_resumes_if_the_handover_is_not_completed() {
     let hand_over = "intent term=1    => ACTIVE->HALT_LEAD; halt-lead
                      leader-slot-done => HALT_LEAD->HALT_VOTE; halt-vote
                      votes-settled    => HALT_VOTE->LOCKED; lock; release 1
-                     released         => speak-as standby
-                     speaking standby => LOCKED->STANDBY
+                     released         => gossip-as standby
+                     switched standby => LOCKED->STANDBY
                      stale-store owner=me:handover term=1 rev=6 tower=99
                      at 5000          => read";
     for then in [
         "store owner=beta:secondary term=2 rev=7 tower=99",
         "store owner=me:handover term=1 rev=6 tower=99 => claim over term=1 rev=6",
-        "store owner=me:handover term=1 rev=6 tower=99    => claim over term=1 rev=6
+        "store owner=me:handover term=1 rev=6 tower=99            => claim over term=1 rev=6
          claim-refused owner=beta:secondary term=2 rev=7 tower=99 => STANDBY->STANDBY",
     ] {
         active_primary("loss-standby", &format!("{hand_over}\n{then}"));
@@ -95,9 +95,9 @@ fn a_planned_handover_waits_longer_for_an_owner_when_the_store_is_far_away() {
          store owner=alpha term=1 rev=5 tower=98 beat=7 => intent alpha term=1 rev=5 2000ms
          intent-written
          at 739
-         at 740 => read
+         at 740                                         => read
          store owner=alpha term=1 rev=5 tower=98 beat=7
          at 1300
-         observed latency=160 term=1 dead => claim over term=1 rev=5",
+         observed latency=160 term=1 dead               => claim over term=1 rev=5",
     );
 }

@@ -12,8 +12,8 @@ fn a_start_lifts_only_a_silence_that_came_before_it() {
     }
     check(&format!(
         "{start}
-         store owner=beta:released silence=6000 directives=4 => claim over term=1 rev=0
-         authority => Operator if directives=4
+         store owner=beta:released silence=6000 directives=4         => claim over term=1 rev=0
+         authority                                                   => Operator if directives=4
          # The command was repeated on a machine whose clock is behind.
          claim-refused owner=beta:released silence=5000 directives=6 => STANDBY->STANDBY
          chain tip=101"
@@ -23,10 +23,10 @@ fn a_start_lifts_only_a_silence_that_came_before_it() {
 #[test]
 fn set_identity_lifts_a_silence_and_ignores_a_hold() {
     secondary(
-        "set-identity => read
-         store owner=alpha:silence directives=4 => claim over term=1 rev=0
+        "set-identity                                        => read
+         store owner=alpha:silence directives=4              => claim over term=1 rev=0
          claim-refused owner=alpha:silence directives=6 hold => claim over term=1 rev=0
-         authority => Operator if directives=6
+         authority                                           => Operator if directives=6
          claim-refused owner=alpha:silence directives=6 hold => refuse 1 TakenMeanwhile",
     );
 }
@@ -34,21 +34,21 @@ fn set_identity_lifts_a_silence_and_ignores_a_hold() {
 #[test]
 fn a_hold_that_is_newer_than_the_read_stops_an_automatic_claim() {
     secondary(
-        "observed auto term=1 dead => read
-         store owner=alpha directives=4 => promote; claim over term=1 rev=0
-         authority => Unattended if directives=4
+        "observed auto term=1 dead                   => read
+         store owner=alpha directives=4              => promote; claim over term=1 rev=0
+         authority                                   => Unattended if directives=4
          claim-refused owner=alpha directives=6 hold => STANDBY->STANDBY
-         at 5000 => read
+         at 5000                                     => read
          # The watch reports the end of the hold while an older read is in flight.
          owner-changed
-         store owner=alpha directives=6 hold => read
-         store owner=alpha directives=8 => promote; claim over term=1 rev=0",
+         store owner=alpha directives=6 hold         => read
+         store owner=alpha directives=8              => promote; claim over term=1 rev=0",
     );
     secondary(
-        "observed auto term=1 unhealthy => read
-         store owner=alpha => promote; intent alpha term=1 rev=0 2000ms
+        "observed auto term=1 unhealthy              => read
+         store owner=alpha                           => promote; intent alpha term=1 rev=0 2000ms
          intent-written
-         at 100 => read
+         at 100                                      => read
          store owner=alpha:failure directives=6 hold => STANDBY->STANDBY",
     );
 }
@@ -58,12 +58,12 @@ fn unreadable_directives_forbid_every_claim_until_they_are_reset() {
     secondary("set-identity => read\n store owner=none unreadable => refuse 1 WrongStore");
     check(
         "node primary
-         chain tip=100 => read
+         chain tip=100               => read
          store owner=none unreadable => STANDBY->STANDBY
-         at 5000 => STANDBY->STANDBY; read
+         at 5000                     => STANDBY->STANDBY; read
          store owner=none unreadable
-         at 10000 => read
-         store owner=none => claim over term=0 rev=0",
+         at 10000                    => read
+         store owner=none            => claim over term=0 rev=0",
     );
 }
 

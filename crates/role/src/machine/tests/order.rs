@@ -39,7 +39,7 @@ const LINES: &[&str] = &[
     "intent-written",
     "set-identity",
     "set-identity require-tower",
-    "set-identity junk",
+    "set-identity other-key",
     "set-identity own-standby",
     "observed auto term=1 dead",
     "observed auto term=1 unhealthy heard",
@@ -64,9 +64,9 @@ const LINES: &[&str] = &[
     "adopted vote=99 free=150",
     "adopted",
     "tower-bad",
-    "speaking identity",
-    "speaking standby",
-    "speaking junk",
+    "switched identity",
+    "switched standby",
+    "switched other-key",
     "recorded slot=101",
     "fenced",
     "record-timeout",
@@ -79,18 +79,18 @@ const LINES: &[&str] = &[
     "cannot-follow",
 ];
 
-/// The usual way up, so that random lives get beyond standby.
-const WAY_UP: &[&str] = &[
+/// The events of a normal takeover. Random sequences begin with some of them, so that they get beyond STANDBY.
+const TAKEOVER: &[&str] = &[
     "chain tip=100",
     "set-identity",
     "store owner=alpha:released term=1 rev=6 tower=99",
     "claimed term=2 tower=99 w=90",
     "adopted vote=99 replayed",
-    "speaking identity",
+    "switched identity",
 ];
 
-fn lives() -> impl Strategy<Value = (usize, usize, Vec<usize>)> {
-    (0..NODES.len(), 0..=WAY_UP.len(), prop::collection::vec(0..LINES.len(), 0..80))
+fn sequences() -> impl Strategy<Value = (usize, usize, Vec<usize>)> {
+    (0..NODES.len(), 0..=TAKEOVER.len(), prop::collection::vec(0..LINES.len(), 0..80))
 }
 
 const NODES: &[&str] = &[
@@ -106,16 +106,16 @@ const NODES: &[&str] = &[
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
     #[test]
-    fn no_order_of_events_breaks_the_order_of_a_hand_over((node, up, life) in lives()) {
-        let lines: Vec<&str> = [NODES[node]].iter().chain(&WAY_UP[..up]).copied()
-            .chain(life.iter().map(|line| LINES[*line]))
+    fn no_order_of_events_breaks_an_invariant((node, steps, events) in sequences()) {
+        let lines: Vec<&str> = [NODES[node]].iter().chain(&TAKEOVER[..steps]).copied()
+            .chain(events.iter().map(|line| LINES[*line]))
             .collect();
         run(&lines);
     }
 }
 
 #[test]
-fn the_usual_way_up_does_go_up() {
-    let lines: Vec<&str> = ["node secondary"].iter().chain(WAY_UP).copied().collect();
+fn the_normal_takeover_makes_the_node_active() {
+    let lines: Vec<&str> = ["node secondary"].iter().chain(TAKEOVER).copied().collect();
     assert!(run(&lines));
 }

@@ -7,12 +7,12 @@ use super::{
 
 /// The owner is asked for silence, and the store does not record its release.
 const RELEASE_LOST: &str = "
-    set-identity junk => ACTIVE->HALT_LEAD; halt-lead
-    leader-slot-done  => HALT_LEAD->HALT_VOTE; halt-vote
-    votes-settled     => HALT_VOTE->LOCKED; lock; release 1
-    release-failed    => speak-as junk
-    speaking junk     => LOCKED->STANDBY
-    at 400            => read";
+    set-identity other-key => ACTIVE->HALT_LEAD; halt-lead
+    leader-slot-done       => HALT_LEAD->HALT_VOTE; halt-vote
+    votes-settled          => HALT_VOTE->LOCKED; lock; release 1
+    release-failed         => gossip-as other-key
+    switched other-key     => LOCKED->STANDBY
+    at 400                 => read";
 
 /// A standby is asked for silence while another machine owns the identity.
 const BESIDE_AN_OWNER: &str = "
@@ -25,12 +25,12 @@ fn an_owner_whose_release_is_lost_writes_the_silence_until_it_is_stored() {
         "",
         &format!(
             "{RELEASE_LOST}
-         store owner=me term=1 rev=5 => silence over term=1 rev=5
-         chain tip=101
-         silence-failed
-         at 800 => read
-         store owner=me term=1 rev=5 => silence over term=1 rev=5
-         silence-written term=2 => reply 1 STANDBY term=2 vote=none missed=0"
+             store owner=me term=1 rev=5 => silence over term=1 rev=5
+             chain tip=101
+             silence-failed
+             at 800                      => read
+             store owner=me term=1 rev=5 => silence over term=1 rev=5
+             silence-written term=2      => reply 1 STANDBY term=2 vote=none missed=0"
         ),
     );
 }
@@ -44,9 +44,9 @@ fn after_a_failed_command_the_machine_only_ends_its_own_term() {
         "store owner=none",
         "store owner=beta term=2 rev=9
          observed auto term=2 dead => promote; claim over term=2 rev=9",
-        "set-identity => read
+        "set-identity                => read
          store owner=me term=1 rev=5 => claim over term=1 rev=5",
-        "set-identity no-voter => refuse 2 NoAuthorizedVoter
+        "set-identity no-voter       => refuse 2 NoAuthorizedVoter
          store owner=me term=1 rev=5 => silence over term=1 rev=5",
     ] {
         active_primary("", &format!("{RELEASE_LOST}\n at 4999\n at 5000 => refuse 1 StoreUnavailable\n {then}"));
@@ -58,10 +58,10 @@ fn an_owners_command_fails_if_another_machine_has_taken_over_unasked() {
     for then in [
         "store owner=beta term=2 rev=9
          observed term=2 heard => refuse 1 StoreUnavailable",
-        "set-identity junk
+        "set-identity other-key
          store owner=beta term=2 rev=9 => read
          at 500
-         observed term=2 heard => refuse 1 StoreUnavailable; refuse 2 StoreUnavailable",
+         observed term=2 heard         => refuse 1 StoreUnavailable; refuse 2 StoreUnavailable",
         "store owner=beta term=2 rev=9 planned
          observed term=2 heard => reply 1 STANDBY term=2 vote=none missed=0 owner=beta",
     ] {
@@ -73,15 +73,15 @@ fn an_owners_command_fails_if_another_machine_has_taken_over_unasked() {
 fn an_owner_that_has_lost_the_store_takes_any_unstaked_key_and_does_not_resume() {
     active_primary(
         "store-loss-standby",
-        "record-timeout => lock; abandon-lead; halt-vote; ACTIVE->LOCKED
+        "record-timeout              => lock; abandon-lead; halt-vote; ACTIVE->LOCKED
          leader-slot-done
-         votes-settled => speak-as standby
-         speaking standby => LOCKED->STANDBY
-         set-identity junk => speak-as junk; read
-         set-identity => refuse 2 Busy
+         votes-settled               => gossip-as standby
+         switched standby            => LOCKED->STANDBY
+         set-identity other-key      => gossip-as other-key; read
+         set-identity                => refuse 2 Busy
          store owner=me term=1 rev=5 => silence over term=1 rev=5
-         silence-written term=2 => reply 1 STANDBY term=2 vote=none missed=0
-         at 5000 => read
+         silence-written term=2      => reply 1 STANDBY term=2 vote=none missed=0
+         at 5000                     => read
          store owner=me:silence term=2 rev=6",
     );
 }
@@ -93,7 +93,7 @@ fn a_standby_changes_nothing_beside_a_living_owner() {
          # Only a write after the command shows that the owner lives.
          observed term=1 heard
          at 150
-         observed term=1 heard => reply 1 STANDBY term=1 vote=98 missed=0 owner=alpha
+         observed term=1 heard     => reply 1 STANDBY term=1 vote=98 missed=0 owner=alpha
          observed auto term=1 dead => promote; claim over term=1 rev=5"
     ));
     secondary(&format!("{BESIDE_AN_OWNER} moved => reply 1 STANDBY term=1 vote=98 missed=0 owner=alpha"));
@@ -104,7 +104,7 @@ fn a_standby_records_the_silence_if_nobody_votes() {
     secondary(&format!(
         "{BESIDE_AN_OWNER}
          observed auto term=1 dead beat=7 => silence over term=1 rev=5 if beat=7
-         silence-written term=2 => reply 1 STANDBY term=2 vote=98 missed=0"
+         silence-written term=2           => reply 1 STANDBY term=2 vote=98 missed=0"
     ));
     for owner in ["alpha:exit", "alpha:failure", "alpha:silence", "alpha machine=this"] {
         secondary(&format!("set-identity own-standby => read\n store owner={owner} => silence over term=1 rev=0"));
@@ -117,15 +117,15 @@ fn a_silence_overrules_a_takeover() {
     secondary(&format!(
         "{claiming}
          set-identity own-standby => refuse 1 TakenMeanwhile; read
-         claimed term=1 => release 1
-         cause => Silence"
+         claimed term=1           => release 1
+         cause                    => Silence"
     ));
     secondary(&format!(
         "{claiming}
-         claimed term=1 => STANDBY->ACQUIRED; adopt Fresh
-         set-identity junk => refuse 1 TakenMeanwhile; ACQUIRED->LOCKED; lock; release 1
+         claimed term=1         => STANDBY->ACQUIRED; adopt Fresh
+         set-identity other-key => refuse 1 TakenMeanwhile; ACQUIRED->LOCKED; lock; release 1
          adopted
-         released => LOCKED->STANDBY; speak-as junk; reply 2 STANDBY term=1 vote=none missed=0"
+         released               => LOCKED->STANDBY; gossip-as other-key; reply 2 STANDBY term=1 vote=none missed=0"
     ));
 }
 
@@ -134,17 +134,17 @@ fn the_command_succeeds_on_an_old_owner_that_is_slow_to_finish_a_handover() {
     active_primary(
         "loss-standby",
         "owner-changed owner=beta term=2 failback => ACTIVE->HALT_LEAD; halt-vote
-         votes-settled => halt-lead
-         at 400 => read
+         votes-settled                            => halt-lead
+         at 400                                   => read
          store owner=beta term=2 tower=101 failback
          set-identity own-standby
-         leader-slot-done => HALT_LEAD->HALT_VOTE; HALT_VOTE->LOCKED; lock; release 1
+         leader-slot-done                         => HALT_LEAD->HALT_VOTE; HALT_VOTE->LOCKED; lock; release 1
          at 6000
-         released => speak-as standby
-         speaking standby => LOCKED->STANDBY
-         at 6400 => read
+         released                                 => gossip-as standby
+         switched standby                         => LOCKED->STANDBY
+         at 6400                                  => read
          store owner=beta term=2 tower=101 failback
-         observed term=2 heard => reply 1 STANDBY term=2 vote=101 missed=0 owner=beta",
+         observed term=2 heard                    => reply 1 STANDBY term=2 vote=101 missed=0 owner=beta",
     );
 }
 
@@ -154,11 +154,11 @@ fn a_node_that_exits_confirms_only_a_recorded_silence() {
         active_primary(
             "",
             &format!(
-                "set-identity junk => ACTIVE->HALT_LEAD; halt-lead
-             shutdown
-             leader-slot-done => HALT_LEAD->HALT_VOTE; halt-vote
-             votes-settled => HALT_VOTE->LOCKED; lock; release 1
-             {end}; exit 0"
+                "set-identity other-key => ACTIVE->HALT_LEAD; halt-lead
+                 shutdown
+                 leader-slot-done       => HALT_LEAD->HALT_VOTE; halt-vote
+                 votes-settled          => HALT_VOTE->LOCKED; lock; release 1
+                 {end}; exit 0"
             ),
         );
     }
@@ -170,7 +170,7 @@ fn without_a_shared_store_the_command_does_not_wait() {
     check(
         "node secondary file-store resumes
          chain tip=100
-         set-identity own-standby => reply 1 STANDBY term=0 vote=none missed=0; read
+         set-identity own-standby      => reply 1 STANDBY term=0 vote=none missed=0; read
          store owner=beta term=1 rev=5 => silence over term=1 rev=5",
     );
 }

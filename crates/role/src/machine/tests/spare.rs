@@ -1,4 +1,4 @@
-//! Claims with a copied vote history or tower file in the ledger folder.
+//! Tests claims with a copied vote history or tower file in the ledger folder.
 
 use super::text::check;
 

@@ -86,8 +86,8 @@ const WIND_DOWN: &[&str] = &[
     "leader-slot-done",
     "votes-settled",
     "release-failed",
-    "speaking identity",
-    "speaking standby",
+    "switched identity",
+    "switched standby",
 ];
 
 impl Harness {
@@ -146,7 +146,7 @@ impl Harness {
                 }
                 if let Some(slot) = words.number("last") {
                     return Some(
-                        known.check_last_vote(slot).map_or_else(|_| "not believed".into(), |()| "believed".into()),
+                        known.check_last_vote(slot).map_or_else(|_| "refused".into(), |()| "accepted".into()),
                     );
                 }
                 let since = known.voted_since.map_or(String::new(), |slot| format!(", voted since {slot}"));
@@ -230,7 +230,7 @@ impl Harness {
             "intent-written" => Event::IntentWritten,
             "set-identity" => {
                 self.requests += 1;
-                let key = if words.has("junk") {
+                let key = if words.has("other-key") {
                     other_key()
                 } else if words.has("own-standby") {
                     standby()
@@ -262,14 +262,14 @@ impl Harness {
                 free_from: words.number("free").unwrap_or(0),
             },
             "tower-bad" => Event::TowerQuarantined { reason: "older".into(), safe_from: Some(99) },
-            "speaking" => Event::NodeIdentitySwitched(match words.flags[0] {
+            "switched" => Event::NodeIdentitySwitched(match words.flags[0] {
                 "identity" => NodeIdentity::Active(identity()),
-                "junk" => NodeIdentity::StandbyAs(other_key()),
+                "other-key" => NodeIdentity::StandbyAs(other_key()),
                 _ => NodeIdentity::Standby,
             }),
             "recorded" => Event::Recorded { slot: words.number("slot").expect("a slot") },
-            "vote-out" => Event::VoteReleased,
-            "vote-not-out" => Event::VoteUnreleased { reason: "no key".into() },
+            "vote-sent" => Event::VoteReleased,
+            "vote-unsent" => Event::VoteUnreleased { reason: "no key".into() },
             "fenced" => Event::RecordFenced { by: "term 9 belongs to beta".into() },
             "record-timeout" => Event::RecordTimeout { reason: "5 s".into() },
             "leader-slot-done" => Event::LeaderSlotDone,

@@ -1,37 +1,37 @@
-//! Which stores are believed, and who says so (I6).
+//! Tests when a store is quarantined, and how an operator ends that (I6).
 
 use super::text::check;
 
 #[test]
-fn no_tower_where_the_chain_has_votes_needs_a_persons_word() {
-    // A new store, a lost one, or a wrong one: the machine cannot know which.
+fn an_empty_store_for_an_identity_that_has_voted_needs_an_operator() {
+    // The machine cannot tell whether the store is new, lost or the wrong one.
     check(
         "node primary
-         chain tip=100 vote=90       => read
-         store owner=none            => STANDBY->STANDBY
+         chain tip=100 vote=90 => read
+         store owner=none      => STANDBY->STANDBY
          chain tip=101 vote=90
          chain tip=900 vote=90
-         quarantined => true",
+         quarantined           => true",
     );
     check("node secondary\n chain tip=100 gossip=90\n set-identity => read\n store owner=none => refuse 1 Quarantined");
     check("node secondary knows\n chain tip=100 vote=90\n observed auto term=1 dead => read\n store owner=alpha");
-    // The owner of a store that lost its tower is no proof that all is well.
+    // An owner record does not make up for a missing tower.
     check(
         "node secondary\n chain tip=100 vote=90\n set-identity => read\n store owner=alpha term=1 => refuse 1 Quarantined",
     );
-    // Nobody ever voted: a new identity.
+    // A new identity has never voted, and needs no history.
     check("node primary\n chain tip=100 => read\n store owner=none => claim over term=0 rev=0");
     check("node primary adopts\n chain tip=100 vote=90 => read\n store owner=none => claim over term=0 rev=0");
     check(
         "node secondary\n chain tip=100 vote=90\n set-identity => read\n store owner=none accepted => claim over term=0 rev=0",
     );
-    // A tower that was seen there is lost, whatever the flag says.
+    // `--adopt-chain-tower` does not excuse the loss of a tower that this node has seen in the store.
     check(
         "node primary adopts
          chain tip=100 behind=50 vote=90
          stale-store owner=alpha tower=90
-         chain tip=100 vote=90       => read
-         store owner=none            => STANDBY->STANDBY",
+         chain tip=100 vote=90 => read
+         store owner=none      => STANDBY->STANDBY",
     );
 }
 
@@ -40,11 +40,11 @@ fn a_standby_finds_out_that_it_could_not_take_over_before_somebody_needs_it() {
     check(
         "node secondary knows
          chain tip=100 vote=98
-         at 5000                     => read
+         at 5000     => read
          store owner=alpha tower=90
          quarantined => true
-         # The owner votes on while it is read: that is no contradiction.
-         at 10000                    => read
+         # A vote that the owner casts during the read does not make the store outdated.
+         at 10000    => read
          chain tip=101 vote=98 gossip=100
          store owner=alpha tower=99
          quarantined => false",
@@ -52,45 +52,45 @@ fn a_standby_finds_out_that_it_could_not_take_over_before_somebody_needs_it() {
 }
 
 #[test]
-fn votes_that_turn_up_while_a_store_without_a_tower_is_claimed() {
+fn a_vote_that_arrives_during_the_claim_quarantines_an_empty_store() {
     check(
         "node secondary
          chain tip=100
-         set-identity                => read
-         store owner=none            => claim over term=0 rev=0
+         set-identity     => read
+         store owner=none => claim over term=0 rev=0
          chain tip=101 vote=90
-         claimed term=1              => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
-         released                    => LOCKED->STANDBY; refuse 1 Quarantined",
+         claimed term=1   => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
+         released         => LOCKED->STANDBY; refuse 1 Quarantined",
     );
 }
 
 #[test]
-fn a_quarantine_is_said_wherever_one_asks_and_ends_by_a_persons_word() {
+fn a_quarantine_lasts_until_an_operator_ends_it() {
     check(
         "node secondary knows
          chain tip=100 vote=98
-         at 5000                     => read
+         at 5000           => read
          store-quarantined
-         # A fresh look would show a store that looks sound.
-         quarantined => true
-         set-identity                => read
-         store-quarantined           => refuse 1 Quarantined
-         override                    => read
-         quarantined => false
+         # The quarantine is remembered, because the store may look sound to a new client.
+         quarantined       => true
+         set-identity      => read
+         store-quarantined => refuse 1 Quarantined
+         override          => read
+         quarantined       => false
          store owner=alpha tower=98",
     );
-    // The tower that is gone is not missed any more.
+    // Once its loss is accepted, the missing tower no longer forbids a claim.
     check(
         "node secondary knows
          chain tip=700 vote=98
-         at 5000                     => read
+         at 5000                                          => read
          store owner=alpha:released term=1 rev=5 tower=105
-         set-identity                => read
-         store owner=alpha:released term=1 rev=5 => refuse 1 Quarantined
-         override tower-forgotten     => read
-         set-identity                => read
+         set-identity                                     => read
+         store owner=alpha:released term=1 rev=5          => refuse 1 Quarantined
+         override tower-forgotten                         => read
+         set-identity                                     => read
          store owner=alpha:released term=1 rev=5 accepted => claim over term=1 rev=5
-         claimed term=2              => STANDBY->ACQUIRED; adopt Chain",
+         claimed term=2                                   => STANDBY->ACQUIRED; adopt Chain",
     );
 }
 
@@ -99,25 +99,25 @@ fn a_store_that_was_lost_before_any_vote_is_known_can_be_recovered() {
     check(
         "node secondary knows
          chain tip=100
-         recover accept=0                                  => not accepted
+         recover accept=0          => not accepted
          store-quarantined
-         recover                                           => seen none, chain none, gossip none, safe from 0
-         recover accept=0                                  => accepted, and all up to 108 given up
-         override tower-forgotten                           => read
+         recover                   => seen none, chain none, gossip none, safe from 0
+         recover accept=0          => accepted, and all up to 108 given up
+         override tower-forgotten  => read
          store owner=none accepted
-         set-identity                                      => read
-         store owner=none accepted                         => claim over term=0 rev=0
-         claimed term=1                                    => STANDBY->ACQUIRED; adopt Chain",
+         set-identity              => read
+         store owner=none accepted => claim over term=0 rev=0
+         claimed term=1            => STANDBY->ACQUIRED; adopt Chain",
     );
 }
 
 /// With an empty ledger, a node cannot tell a new cluster from one that has stalled without this identity's votes.
 #[test]
-fn without_a_record_nobody_speaks_into_silence() {
-    // Who has one is bound by it wherever the cluster is.
+fn without_a_vote_history_nobody_claims_while_the_tip_is_unknown() {
+    // A node with a vote history can claim without knowing the cluster's tip.
     check(
         "node primary
-         chain tip=0 silent needs-us    => read
+         chain tip=0 silent needs-us         => read
          store owner=none tower=90 alpenglow => claim over term=0 rev=0",
     );
     for consensus in ["", "alpenglow"] {
@@ -125,23 +125,23 @@ fn without_a_record_nobody_speaks_into_silence() {
             "node primary
              chain tip=0 silent needs-us {consensus} => read
              store owner=none                        => STANDBY->STANDBY
-             # It is tried again, and said once.
+             # The attempt is repeated, and its failure is logged only once.
              at 5000                                 => read
              store owner=none
-         chain tip=0 silent needs-us begins {consensus}
-         at 10000 => read
+             chain tip=0 silent needs-us begins {consensus}
+             at 10000                                => read
              store owner=none                        => claim over term=0 rev=0
              claimed term=1                          => STANDBY->ACQUIRED; adopt Fresh
-             adopted                                 => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; speak-as identity"
+             adopted                                 => ACQUIRED->RECOVERED; RECOVERED->CAUGHT_UP; gossip-as identity"
         ));
         check(&format!(
             "node secondary
              chain tip=0 silent needs-us {consensus}
-             set-identity                            => read
-             store owner=none                        => refuse 1 NoRecord
-             # A person knows better.
-             set-identity                            => read
-             store owner=none accepted               => claim over term=0 rev=0"
+             set-identity              => read
+             store owner=none          => refuse 1 NoRecord
+             # An operator has accepted the loss.
+             set-identity              => read
+             store owner=none accepted => claim over term=0 rev=0"
         ));
     }
 }
@@ -152,36 +152,36 @@ fn a_cluster_that_waits_for_a_lost_record_gets_no_votes() {
     check(
         "node primary adopts
          chain tip=100 needs-us vote=90 alpenglow => read
-         store owner=none                       => STANDBY->STANDBY
+         store owner=none                         => STANDBY->STANDBY
          chain tip=101 vote=90 alpenglow
-         at 5000                                => read
-         store owner=none                       => claim over term=0 rev=0",
+         at 5000                                  => read
+         store owner=none                         => claim over term=0 rev=0",
     );
     check("node primary adopts\n chain tip=100 needs-us vote=90 => read\n store owner=none => claim over term=0 rev=0");
 }
 
-/// Then a person who knows the last slot that it has spoken of is the way out.
+/// An operator who knows the identity's last vote can end such a stall.
 #[test]
-fn the_last_vote_is_stated_where_the_cluster_waits() {
+fn the_last_vote_can_be_stated_only_in_a_stalled_cluster() {
     check(
         "node primary adopts
          chain tip=100 needs-us vote=90 alpenglow => read
-         store owner=none                       => STANDBY->STANDBY
-         recover last=89                        => not believed
-         recover last=90                        => believed
-         recover last=103                       => believed
-         recover last=9000                      => not believed
-         override tower-forgotten                => read
+         store owner=none                         => STANDBY->STANDBY
+         recover last=89                          => refused
+         recover last=90                          => accepted
+         recover last=103                         => accepted
+         recover last=9000                        => refused
+         override tower-forgotten                 => read
          store owner=none tower=103 alpenglow
-         at 5000                                => read
-         store owner=none tower=103 alpenglow   => claim over term=0 rev=0
-         claimed term=1 tower=103 alpenglow     => STANDBY->ACQUIRED; adopt Store",
+         at 5000                                  => read
+         store owner=none tower=103 alpenglow     => claim over term=0 rev=0
+         claimed term=1 tower=103 alpenglow       => STANDBY->ACQUIRED; adopt Store",
     );
-    // Where blocks become final it needs no word, and a tower is on the chain.
-    check("node primary\n chain tip=100 final vote=90 alpenglow => read\n recover last=100 => not believed");
-    check("node primary\n chain tip=100 needs-us vote=90 => read\n recover last=100 => not believed");
-    // Nor is it known just after a start whether they do.
-    check("node primary\n chain tip=100 stuck arrives vote=90 alpenglow\n recover last=100 => not believed");
+    // `--last-vote` is refused while blocks are finalized, and under Tower BFT.
+    check("node primary\n chain tip=100 final vote=90 alpenglow => read\n recover last=100 => refused");
+    check("node primary\n chain tip=100 needs-us vote=90 => read\n recover last=100 => refused");
+    // It is also refused just after a start, when the node cannot tell yet.
+    check("node primary\n chain tip=100 stuck arrives vote=90 alpenglow\n recover last=100 => refused");
 }
 
 #[test]
@@ -189,68 +189,68 @@ fn a_cluster_that_turns_out_to_have_begun_gets_no_votes() {
     check(
         "node primary
          chain tip=0 silent needs-us begins alpenglow => read
-         store owner=none                           => claim over term=0 rev=0
+         store owner=none                             => claim over term=0 rev=0
          chain tip=9 needs-us alpenglow
-         claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1",
+         claimed term=1                               => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1",
     );
 }
 
-/// The primary acts as if it had noticed the missing history before its claim. A secondary needs a new command.
+/// A primary tries again as the last owner. A refused command must be repeated by the operator.
 #[test]
-fn a_primary_that_gave_back_for_want_of_a_record_claims_once_blocks_become_final() {
+fn a_primary_that_released_without_a_history_claims_once_blocks_are_finalized() {
     check(
         "node primary
          chain tip=0 silent needs-us begins alpenglow => read
-         store owner=none                           => claim over term=0 rev=0
+         store owner=none                             => claim over term=0 rev=0
          chain tip=9 needs-us alpenglow
-         claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
-         released                                   => LOCKED->STANDBY
+         claimed term=1                               => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
+         released                                     => LOCKED->STANDBY
          chain tip=10 alpenglow
-         at 5000                                    => read
+         at 5000                                      => read
          store owner=me:failure term=1 rev=5
-         at 10000 => read
-         store owner=me:released term=1 rev=5       => claim over term=1 rev=5",
+         at 10000                                     => read
+         store owner=me:released term=1 rev=5         => claim over term=1 rev=5",
     );
     check(
         "node secondary
          chain tip=0 silent needs-us begins alpenglow
-         set-identity                               => read
-         store owner=none                           => claim over term=0 rev=0
+         set-identity     => read
+         store owner=none => claim over term=0 rev=0
          chain tip=9 needs-us alpenglow
-         claimed term=1                             => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
-         released                                   => LOCKED->STANDBY; refuse 1 NoRecord
-         at 60000 => read
+         claimed term=1   => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1
+         released         => LOCKED->STANDBY; refuse 1 NoRecord
+         at 60000         => read
          store owner=me:failure term=1 rev=5
          chain tip=11 alpenglow",
     );
 }
 
-/// All was lost before the cluster's first final block: others still show a vote of it.
+/// The history was lost before the first finalized block, but gossip still has a vote.
 #[test]
-fn who_has_voted_does_not_take_the_cluster_for_a_new_one() {
+fn a_known_vote_proves_that_the_cluster_is_not_new() {
     check(
         "node primary adopts
          chain tip=3 needs-us begins gossip=3 alpenglow => read
-         store owner=none                             => STANDBY->STANDBY",
+         store owner=none                               => STANDBY->STANDBY",
     );
 }
 
-/// Nor does who has made blocks, unless it was under this very store: then it was ended before its first vote.
+/// A block of the identity suggests earlier votes, unless its slot was claimed in this store.
 #[test]
-fn a_block_of_its_own_that_the_store_does_not_know_says_that_the_identity_has_spoken() {
+fn an_own_block_that_the_store_does_not_know_suggests_earlier_votes() {
     check(
         "node primary
          chain tip=0 silent needs-us begins own-block=1 alpenglow => read
-         store owner=none                                       => STANDBY->STANDBY
-         at 5000                                                => read
-         store owner=none w=3                                   => claim over term=0 rev=0
-         claimed term=1 w=3                                     => STANDBY->ACQUIRED; adopt Fresh",
+         store owner=none                                         => STANDBY->STANDBY
+         at 5000                                                  => read
+         store owner=none w=3                                     => claim over term=0 rev=0
+         claimed term=1 w=3                                       => STANDBY->ACQUIRED; adopt Fresh",
     );
-    // What a look has shown, the claim may not find any more.
+    // The claim may find that the store has lost the watermark since the read.
     check(
         "node primary
          chain tip=2 needs-us begins own-block=2 alpenglow => read
-         store owner=none w=3                            => claim over term=0 rev=0
-         claimed term=1                                  => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1",
+         store owner=none w=3                              => claim over term=0 rev=0
+         claimed term=1                                    => STANDBY->ACQUIRED; ACQUIRED->LOCKED; lock; release 1",
     );
 }

@@ -42,9 +42,9 @@ pub(super) fn text(effect: &Effect) -> String {
         Effect::HaltVote => "halt-vote".into(),
         Effect::Lock => "lock".into(),
         Effect::Release { term, .. } => format!("release {term}"),
-        Effect::SwitchNodeIdentity(NodeIdentity::Active(_)) => "speak-as identity".into(),
-        Effect::SwitchNodeIdentity(NodeIdentity::Standby) => "speak-as standby".into(),
-        Effect::SwitchNodeIdentity(NodeIdentity::StandbyAs(_)) => "speak-as junk".into(),
+        Effect::SwitchNodeIdentity(NodeIdentity::Active(_)) => "gossip-as identity".into(),
+        Effect::SwitchNodeIdentity(NodeIdentity::Standby) => "gossip-as standby".into(),
+        Effect::SwitchNodeIdentity(NodeIdentity::StandbyAs(_)) => "gossip-as other-key".into(),
         Effect::Reannounce => "reannounce".into(),
         Effect::Alarm { reason } => {
             assert!(!reason.is_empty(), "an alarm says why");
