@@ -44,26 +44,14 @@ fn a_cluster_that_had_not_begun_may_have_begun_during_the_pause() {
 
 #[test]
 fn a_pause_is_not_taken_for_silence() {
-    assert_eq!(
-        first_after_pause(Cluster::Joined, asked(), 100, |status| status.is_silent),
-        Some(3_000)
-    );
+    assert_eq!(first_after_pause(Cluster::Joined, asked(), 100, |status| status.is_silent), Some(3_000));
 }
 
 #[test]
 fn a_pause_is_not_taken_for_a_halted_cluster() {
     let near = ClusterSample { tip: 50, cluster_tip: 50, others_heard: true, holds_third: true, ..asked() };
-    assert_eq!(
-        first_after_pause(Cluster::Joined, near, 3_000, |status| status.stands_still),
-        Some(15_000)
-    );
-    assert_eq!(
-        first_after_pause(Cluster::Joined, near, 3_000, |status| status.root_needs_us),
-        Some(2_000)
-    );
+    assert_eq!(first_after_pause(Cluster::Joined, near, 3_000, |status| status.stands_still), Some(15_000));
+    assert_eq!(first_after_pause(Cluster::Joined, near, 3_000, |status| status.root_needs_us), Some(2_000));
     let far = ClusterSample { cluster_tip: 500, ..near };
-    assert_eq!(
-        first_after_pause(Cluster::Joined, far, 3_000, |status| status.root_needs_us),
-        Some(20_000)
-    );
+    assert_eq!(first_after_pause(Cluster::Joined, far, 3_000, |status| status.root_needs_us), Some(20_000));
 }

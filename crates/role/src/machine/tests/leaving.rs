@@ -283,8 +283,6 @@ fn an_active_secondary_gives_way_to_the_returning_primary_and_exits() {
     );
 }
 
-
-
 /// The process was paused, and another machine has taken over.
 #[test]
 fn a_replaced_owner_does_not_report_that_it_is_active() {

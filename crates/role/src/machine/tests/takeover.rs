@@ -348,8 +348,6 @@ fn without_a_stored_tower_the_node_adopts_the_chains_and_waits() {
     );
 }
 
-
-
 #[test]
 fn an_unanswered_claim_is_resumed_if_it_has_succeeded() {
     secondary(
@@ -369,8 +367,6 @@ fn an_unanswered_claim_is_resumed_if_it_has_succeeded() {
          store owner=gamma term=2 rev=8 tower=98",
     );
 }
-
-
 
 /// The primary is already claiming by itself when the operator gives `--require-tower`.
 #[test]

@@ -145,9 +145,7 @@ impl Harness {
                     return Some(known.accepts(slot).map_or_else(|_| "not accepted".into(), given_up));
                 }
                 if let Some(slot) = words.number("last") {
-                    return Some(
-                        known.check_last_vote(slot).map_or_else(|_| "refused".into(), |()| "accepted".into()),
-                    );
+                    return Some(known.check_last_vote(slot).map_or_else(|_| "refused".into(), |()| "accepted".into()));
                 }
                 let since = known.voted_since.map_or(String::new(), |slot| format!(", voted since {slot}"));
                 Some(format!("seen {seen}, chain {chain}, gossip {gossip}, safe from {safe}{since}"))
