@@ -42,11 +42,11 @@ impl Machine {
         } else if !self.store.has_open_failed || self.store.is_opening {
             return;
         }
-        (self.store.is_opening, self.observed.owner) = (true, None);
+        (self.store.is_opening, self.store.poll_at, self.observed.owner) = (true, None, None);
         self.out.push(Effect::OpenStore { identity });
     }
 
-    /// Answers come in order, so those that arrive before the new store is open are about the previous one.
+    /// Returns whether an event is from the previous store, as are all answers that arrive before the new one is open.
     pub(super) fn is_about_previous_store(&self, event: &Event) -> bool {
         use Event::{IntentSeen, OwnerChanged, StoreQuarantined, StoreRead, StoreUnavailable};
         let is_answer = matches!(event, StoreRead { .. } | StoreUnavailable { .. } | StoreQuarantined { .. });
