@@ -26,7 +26,7 @@ use {
         vote_log::{BlockSample, VoteLog},
     },
     tandem_role::{
-        event::{Effect, Event, HandoverReport, NodeIdentity, RequestId, RoleRefusal, SetIdentity, TowerSource},
+        event::{Effect, Event, HandoverReport, RequestId, RoleRefusal, SetIdentity, TowerSource},
         machine::Machine,
     },
     tandem_tower_storage::Claim,
@@ -367,24 +367,6 @@ impl RoleDriver {
         io.store(StoreCommand::Resume { permit: permit.clone() })?;
         io.send_to_voter(VoterInput::Activate)?;
         io.allow_lead(identity, permit, leads_after)
-    }
-
-    fn switch(&mut self, to: NodeIdentity, io: &mut impl RoleIo) -> Result<(), Failure> {
-        match to {
-            NodeIdentity::Active(identity) => self.keyring.gossip_as_identity(&identity).map_err(Failure::refused)?,
-            NodeIdentity::Standby => self.keyring.gossip_as_standby(),
-            NodeIdentity::StandbyAs(key) => {
-                let named =
-                    self.standby_keys.iter().find(|(_, known)| known.pubkey() == key).map(|(request, _)| *request);
-                match named.and_then(|request| self.standby_keys.remove(&request)) {
-                    Some(keypair) => {
-                        self.keyring.stand_by_as(keypair);
-                    }
-                    None => self.keyring.gossip_as_standby(),
-                }
-            }
-        }
-        io.set_gossip_identity(self.keyring.node().pubkey())
     }
 
     fn reply(&mut self, request: RequestId, outcome: Result<HandoverReport, RoleRefusal>, io: &mut impl RoleIo) {

@@ -149,16 +149,18 @@ impl VoteLog {
         let judged_after = owner_since.max(self.uncounted_slot).saturating_add(FIRST_VOTE_SLOTS);
         let judged = latest.take_while(|block| block.slot > judged_after);
         let gap = judged.clone().take_while(|block| !block.has_vote);
-        let missing = judged.clone().filter(|block| !block.has_vote);
+        let missing_in = |count| judged.clone().take(count).filter(|block| !block.has_vote);
+        let lacks = |least, count| missing_in(count).count() >= least && self.is_owners_fault(missing_in(count));
         let last_counted = judged.clone().find(|block| block.has_vote).map_or(judged_after, |block| block.slot);
         let is_gap_long = newest.slot.saturating_sub(last_counted) >= gap_max as Slot;
         Votes {
             recent: newest.last_vote.filter(|_| is_recent),
             judged: judged.clone().count(),
-            missing: missing.clone().count(),
-            // The second condition finds an owner that lands only a stray vote, or one leader window, now and then.
+            missing: missing_in(BLOCKS_KEPT).count(),
+            // The later conditions find an owner that lands only a stray vote, or one leader window, now and then.
             are_lost: is_gap_long && gap.clone().count() >= gap_blocks_min && self.is_owners_fault(gap)
-                || missing.clone().count() >= MISSING_FOR_HANDOVER && self.is_owners_fault(missing),
+                || lacks(2 * gap_max - 3, 2 * gap_max)
+                || lacks(MISSING_FOR_HANDOVER, BLOCKS_KEPT),
         }
     }
 }
@@ -226,7 +228,7 @@ mod tests {
             ("+++----OOOO-", 0, true, true),
             ("+++OOOO-----", 0, true, true),
             ("+++OOOO----+", 0, true, false),
-            ("-----+-----+-----+-----+-----+", 0, true, true),
+            ("-----+-----+-----+", 0, true, true),
             ("----------------++++", 0, true, false),
             ("OOOO", 0, true, false),
             ("OOOOoooooooo", 0, false, true),

@@ -16,7 +16,7 @@ use {
         tower::StoredTower,
     },
     tandem_monitor::chain::{ChainStatus, OwnerHeartbeat},
-    tandem_role::event::{HandoverReport, RefusalKind, RequestId, RoleRefusal, RoleState, TowerSource},
+    tandem_role::event::{RefusalKind, RoleState, TowerSource},
     tandem_types::{BlockKey, Slot, Term},
 };
 
@@ -47,56 +47,6 @@ impl World {
         if let Some(term) = term {
             self.count("owners that cannot sign");
             self.node_after(JUDGED_WITHIN, node, NodeEvent::OverBy(term, "its votes cannot be signed", self.now));
-        }
-    }
-
-    /// Checks that an operator's request is answered only once, and that the answer matches the node's state.
-    pub fn answered(
-        &mut self,
-        node: usize,
-        request: RequestId,
-        outcome: Result<HandoverReport, RoleRefusal>,
-        unlocked: bool,
-    ) {
-        let what = match &outcome {
-            Ok(report) => format!("answered: {}", report.role),
-            Err(refused) => format!("refused: {}", refused.reason),
-        };
-        self.note(node, &what, request.0);
-        let owner = self.oracle.owner();
-        let Some(process) = self.process(node) else { return };
-        let claims = std::mem::take(&mut process.seen.claim_out) && owner == Some(process.instance);
-        if claims
-            && outcome
-                .as_ref()
-                .is_err_and(|it| it.kind == RefusalKind::StoreUnavailable && it.remedy.contains("nothing was"))
-        {
-            self.oracle.violate("order", format!("node {node} says that nothing was claimed, and the store names it"));
-            return;
-        }
-        if !process.requests.remove(&request) {
-            self.oracle.violate("one answer", format!("node {node} answered {request:?} twice, or unasked"));
-            return;
-        }
-        match outcome {
-            Ok(report) if report.role == RoleState::Active => {
-                let no_tower = process.role.claim().is_none_or(|claim| !claim.facts().has_record);
-                if process.seen.insists == Some(request) && no_tower {
-                    let what = format!("node {node} became active without a tower, which was required");
-                    self.oracle.violate("order", what);
-                }
-                if !unlocked {
-                    self.oracle.violate("order", format!("node {node} said it was active before it was unlocked"));
-                }
-                self.count("set-identity done");
-            }
-            Ok(_) => self.count("stepped down on request"),
-            Err(refused) => {
-                self.count("set-identity refused");
-                if refused.kind == RefusalKind::NotCaughtUp {
-                    self.repeat_set_identity(node);
-                }
-            }
         }
     }
 

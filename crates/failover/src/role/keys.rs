@@ -1,9 +1,10 @@
-//! Holds the keypair that comes with `set-identity` until the request is answered.
+//! Holds the keypair that comes with `set-identity` until the request is answered, and switches the gossip key.
 
 use {
-    super::RoleDriver,
-    tandem_role::event::{RefusalKind, RequestId},
-    tandem_types::Pubkey,
+    super::{RoleDriver, RoleIo},
+    tandem_env::exit::Failure,
+    tandem_role::event::{NodeIdentity, RefusalKind, RequestId},
+    tandem_types::{Pubkey, Signer},
 };
 
 impl RoleDriver {
@@ -24,5 +25,23 @@ impl RoleDriver {
         if refused.is_some_and(|kind| kind != RefusalKind::Unresolved) {
             self.keyring.put_back_identity(before);
         }
+    }
+
+    pub(super) fn switch(&mut self, to: NodeIdentity, io: &mut impl RoleIo) -> Result<(), Failure> {
+        match to {
+            NodeIdentity::Active(identity) => self.keyring.gossip_as_identity(&identity).map_err(Failure::refused)?,
+            NodeIdentity::Standby => self.keyring.gossip_as_standby(),
+            NodeIdentity::StandbyAs(key) => {
+                let named =
+                    self.standby_keys.iter().find(|(_, known)| known.pubkey() == key).map(|(request, _)| *request);
+                match named.and_then(|request| self.standby_keys.remove(&request)) {
+                    Some(keypair) => {
+                        self.keyring.stand_by_as(keypair);
+                    }
+                    None => self.keyring.gossip_as_standby(),
+                }
+            }
+        }
+        io.set_gossip_identity(self.keyring.node().pubkey())
     }
 }

@@ -70,6 +70,8 @@ impl Machine {
         // A copied ledger lists the runs of the machine that it came from, so the name must match too.
         let is_listed = is_namesake && self.dead_runs.contains(&record.instance);
         let has_ended = record.released || self.config.store_is_exclusive || record.moved_to.is_some();
+        // etcd can apply a dead process's last writes seconds late.
+        let has_outlived_writes = |it: OwnerEvidence| it.heard_at.is_some() && it.lasted >= self.config.store_timeout;
         match (self.store.last_term, self.evidence(record)) {
             (Some((term, why, at)), _) if (term, self.instance) == (record.term, record.instance) => {
                 Owner::ThisProcess(why, self.now.since(at))
@@ -79,7 +81,7 @@ impl Machine {
             _ if self.store.successor.as_ref().is_some_and(|it| it.term == record.term) => Owner::Successor,
             // The machine's id is lost with its ledger folder, and another machine can have the same name.
             (_, seen) if is_namesake && (has_ended || seen.is_some_and(|it| it.is_dead)) => Owner::EarlierRun,
-            (_, seen) if is_namesake && seen.is_none_or(|it| it.heard_at.is_none()) => Owner::Namesake,
+            (_, seen) if is_namesake && !seen.is_some_and(has_outlived_writes) => Owner::Namesake,
             _ => Owner::Other(record.preference),
         }
     }

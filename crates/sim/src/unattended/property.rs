@@ -81,11 +81,13 @@ impl World {
         let is_failing = self.running_owner().is_some_and(|node| self.is_faulty(node));
         let in_turns = run.property.all_failed_at.is_some_and(|at| now - at < 2 * RETRY_DELAY_MAX);
         let slack = 16 * self.profile.store_latency + if self.alpenglow.is_some() { 0 } else { TOWER_SLACK };
+        let is_partial = run.machines.iter().any(|machine| machine.vote_loss == VoteLoss::Most);
+        let detected_within = FAILING_MAX + if is_partial { PARTIAL_LOSS_SLACK } else { 0 };
         let Some(property) = self.unattended.as_mut().map(|run| &mut run.property) else { return };
         property.owed_since = if is_owed && !is_failing { property.owed_since.max(property.voted_at) } else { now };
         property.failing_since = if is_owed { property.failing_since.max(property.voted_at) } else { now };
         let (owed, failing) = (now - property.owed_since, now - property.failing_since);
-        let failing_max = FAILING_MAX + if in_turns { RETRY_DELAY_MAX + FAILING_MAX } else { 0 };
+        let failing_max = detected_within + if in_turns { RETRY_DELAY_MAX + detected_within } else { 0 };
         if owed > SILENT_MAX + slack || failing > failing_max + slack {
             let what = format!("no vote has counted for {} s although a machine could vote", failing / SECOND);
             self.oracle.violate("always votes", format!("{what}; the store has {owner:?}"));
@@ -196,6 +198,8 @@ impl World {
 const SILENT_MAX: Time = 6 * SECOND;
 /// The longest allowed time without a landed vote while the voting machine runs but the network drops its votes.
 const FAILING_MAX: Time = 18 * SECOND;
+/// The extra time if some votes still land, because a gap that holds our own windows may not span three other leaders.
+const PARTIAL_LOSS_SLACK: Time = 8 * SECOND;
 /// The longest backoff between takeovers when no machine's votes land and the machines take turns trying to vote.
 const RETRY_DELAY_MAX: Time = 32 * SECOND;
 /// The extra time allowed for a failover under Tower BFT, where a lost vote shows only after several more blocks.

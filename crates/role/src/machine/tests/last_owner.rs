@@ -52,7 +52,7 @@ fn an_owner_with_this_machines_name_is_an_earlier_run_only_if_it_has_ended() {
                  chain tip=100                  => read
                  store owner=alpha machine=lost => STANDBY->STANDBY
                  observed term=1";
-    for (evidence, effect) in [("dead", "claim over term=1 rev=0"), ("heard", "STANDBY->STANDBY")] {
+    for (evidence, effect) in [("dead", "claim over term=1 rev=0"), ("heard lasted=5000", "STANDBY->STANDBY")] {
         check(&format!("{start}\n observed term=1 {evidence} => read\n store owner=alpha machine=lost => {effect}"));
     }
     check(
