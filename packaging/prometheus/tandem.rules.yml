@@ -169,6 +169,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} sees a hold on automatic failover: no standby promotes itself"
           remedy: "validator failover hold show says who set it; validator failover hold off ends it"
+      - alert: TandemDirectivesUnreadable
+        expr: tandem_problem{kind="directives_unreadable"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the operator's directives, so it may not claim the identity"
+          remedy: "validator failover status says why; validator failover reset-directives rebuilds them"
       - alert: TandemPromotionBudgetSpent
         expr: tandem_problem{kind="promotion_budget_spent"} == 1
         labels: { severity: critical }

@@ -208,7 +208,9 @@ tests:
       - { series: 'tandem_problem{instance="a", kind="failover_held"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="b", kind="failover_held"}', values: '0x80' }
       - { series: 'tandem_problem{instance="a", kind="promotion_budget_spent"}', values: '1x60 0x20' }
+      - { series: 'tandem_problem{instance="a", kind="directives_unreadable"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="b", kind="promotion_budget_spent"}', values: '0x80' }
+      - { series: 'tandem_problem{instance="b", kind="directives_unreadable"}', values: '0x80' }
       - { series: 'tandem_problem{instance="a", kind="port_unreachable"}', values: '1x60 0x20' }
       - { series: 'tandem_problem{instance="b", kind="port_unreachable"}', values: '0x80' }
       - { series: 'tandem_problem{instance="a", kind="wrong_address"}', values: '1x60 0x20' }
@@ -236,6 +238,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="TandemFailoverHeld", instance="a", kind="failover_held"}', value: 1 }
           - { labels: '{alertname="TandemPromotionBudgetSpent", instance="a", kind="promotion_budget_spent"}', value: 1 }
+          - { labels: '{alertname="TandemDirectivesUnreadable", instance="a", kind="directives_unreadable"}', value: 1 }
           - { labels: '{alertname="TandemPortUnreachable", instance="a", kind="port_unreachable"}', value: 1 }
           - { labels: '{alertname="TandemWrongAddress", instance="a", kind="wrong_address"}', value: 1 }
           - { labels: '{alertname="TandemSmallSocketBuffers", instance="a", kind="small_socket_buffers"}', value: 1 }

@@ -7,7 +7,7 @@ use {
     tandem_env::exit::Failure,
     tandem_failover::IdentityFlags,
     tandem_identity::AuthorizedVoters,
-    tandem_status::{HandoverReport, NodeStatus},
+    tandem_status::{HandoverReport, PublishedStatus},
     tandem_tower_storage::Comparison,
     tandem_types::{Keypair, Slot, Term},
     tandem_wire::contact_info::ContactInfo,
@@ -21,7 +21,7 @@ pub struct AdminContext {
     /// A callback that sends a request to the identity and failover stage. It fails if that stage has exited.
     pub role: Box<dyn Fn(RoleRequest) -> Result<(), Failure> + Send + Sync>,
     pub contact: Arc<ArcSwap<ContactInfo>>,
-    pub status: Arc<ArcSwap<NodeStatus>>,
+    pub status: Arc<PublishedStatus>,
     pub voters: AuthorizedVoters,
     pub set_features: crate::reload::SetFeatures,
     pub set_log_filter: SetLogFilter,
@@ -48,7 +48,8 @@ pub enum RoleRequest {
         reply: oneshot::Sender<Result<HandoverReport, AdminError>>,
     },
     Exit {
-        reply: oneshot::Sender<()>,
+        /// The reply, which is false if the node owned the identity and the vote store has not recorded its release.
+        reply: oneshot::Sender<bool>,
     },
     Failover(Box<crate::store_inspector::FailoverRequest>),
 }

@@ -2,7 +2,6 @@
 //! speeds up the recording of votes, so nothing waits for the move, and a failure is only logged.
 
 use {
-    arc_swap::ArcSwap,
     std::{
         sync::{Arc, Weak},
         thread,
@@ -10,11 +9,11 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_etcd::{EtcdKv, LeadershipMove},
-    tandem_status::NodeStatus,
+    tandem_status::{NodeStatus, PublishedStatus},
 };
 
 /// Starts the thread that moves etcd's leader to the voting machine, if enabled. It ends when `status` is dropped.
-pub fn follow_owner(kv: &EtcdKv, status: &Arc<ArcSwap<NodeStatus>>) -> Result<(), Failure> {
+pub fn follow_owner(kv: &EtcdKv, status: &Arc<PublishedStatus>) -> Result<(), Failure> {
     if !kv.leader_follows_owner() {
         return Ok(());
     }
@@ -23,7 +22,7 @@ pub fn follow_owner(kv: &EtcdKv, status: &Arc<ArcSwap<NodeStatus>>) -> Result<()
     spawned.map(drop).map_err(|error| Failure::failed(format!("starting the thread that moves etcd's leader: {error}")))
 }
 
-fn run(kv: &EtcdKv, status: &Weak<ArcSwap<NodeStatus>>) {
+fn run(kv: &EtcdKv, status: &Weak<PublishedStatus>) {
     let mut schedule = Schedule::default();
     while let Some(status) = status.upgrade() {
         let is_due = schedule.is_due(&status.load(), Instant::now());

@@ -16,6 +16,7 @@ use {
         activity::PairActivity,
         hints::{PresenceRecord, SharedHealth},
     },
+    tandem_fence::records::OwnerRecord,
     tandem_monitor::vote_log::VoteLog,
     tandem_status::{
         AbsentMachine, NodeStatus,

@@ -42,7 +42,7 @@ pub fn methods(context: AdminContext) -> RpcModule<AdminContext> {
 }
 
 fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodError> {
-    module.register_async_method("exit", |_, context, _| async move { exit(&context).await })?;
+    module.register_async_method("exit", |params, context, _| async move { exit(&context, &params).await })?;
     module.register_method("pid", |_, _, _| -> Reply<u32> { Ok(std::process::id()) })?;
     module.register_method("rpcAddress", |_, context, _| -> Reply<Option<SocketAddr>> { Ok(context.rpc_addr) })?;
     module.register_method("startTime", |_, context, _| -> Reply<Value> {
@@ -92,7 +92,7 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
     })?;
     module.register_method("validatorAdmissionTicketStatus", |_, context, _| ticket_status(context))?;
     module.register_method("tandemStatus", |_, context, _| -> Reply<NodeStatus> {
-        Ok((**context.status.load()).clone())
+        Ok((*context.status.load()).clone())
     })?;
     Ok(())
 }
@@ -135,10 +135,12 @@ async fn import(context: &AdminContext, params: &Params<'_>) -> Reply<ImportRepo
     Ok(ImportReport { is_written: comparison == Comparison::Adds, term: term.0 })
 }
 
-async fn exit(context: &AdminContext) -> Reply<()> {
+/// Ends the node, and answers null as agave does. With the parameter `true` it answers whether the exit is recorded.
+async fn exit(context: &AdminContext, params: &Params<'_>) -> Reply<Option<bool>> {
     let (reply, done) = oneshot::channel();
     (context.role)(RoleRequest::Exit { reply }).map_err(|_| stopping())?;
-    done.await.map_err(|_| stopping())
+    let is_recorded = done.await.map_err(|_| stopping())?;
+    Ok(params.one().unwrap_or(false).then_some(is_recorded))
 }
 
 async fn set_identity(context: &AdminContext, keypair: Keypair, flags: IdentityFlags) -> Reply<HandoverReport> {

@@ -8,15 +8,15 @@ use {
             report::{HistoryEntry, StoreReport},
         },
     },
-    arc_swap::ArcSwap,
     serde::{Deserialize, Serialize},
     std::{
         sync::{Arc, Mutex, PoisonError},
         time::{Duration, Instant},
     },
+    tandem_coordination::legacy,
     tandem_env::wall_clock,
     tandem_status::{
-        NodeStatus,
+        NodeStatus, PublishedStatus,
         health::{Headline, Health},
         problem::{PeerProblems, ProblemKind},
         slots::SlotLine,
@@ -79,13 +79,13 @@ pub fn describe_build(version: Option<&str>, commit: Option<&str>) -> String {
 /// Translates a stored failover status or handover reason into clearer words for display. JSON output and the vote
 /// store keep the original texts, because scripts and older versions parse them.
 pub fn in_plain_words(text: &str) -> String {
-    let text = text.strip_prefix("cause=").and_then(|rest| rest.split_once("; ")).map_or(text, |(_, reason)| reason);
-    text.replace("would not promote: the owner speaks", "ready to take over")
+    legacy::without_prefix(text)
+        .replace("would not promote: the owner speaks", "ready to take over")
         .replace("asked to stop by SIGTERM", "stopped by systemd or another SIGTERM")
 }
 
 pub struct PairView {
-    status: Arc<ArcSwap<NodeStatus>>,
+    status: Arc<PublishedStatus>,
     inspector: Option<Arc<StoreInspector>>,
     slots: Box<dyn Fn() -> Vec<SlotLine> + Send + Sync>,
     last: Mutex<Option<(Instant, Arc<PairReport>)>>,
@@ -94,7 +94,7 @@ pub struct PairView {
 impl PairView {
     /// Creates the source of status reports on the failover pair. Without etcd, they cover only this machine.
     pub fn new(
-        status: Arc<ArcSwap<NodeStatus>>,
+        status: Arc<PublishedStatus>,
         inspector: Option<Arc<StoreInspector>>,
         slots: Box<dyn Fn() -> Vec<SlotLine> + Send + Sync>,
     ) -> Self {
@@ -120,7 +120,7 @@ impl PairView {
             headline: Headline::default(),
             health: Health::default(),
             machines: Vec::new(),
-            node: (**self.status.load()).clone(),
+            node: (*self.status.load()).clone(),
             store: None,
             store_error: None,
             events: Vec::new(),
@@ -139,7 +139,7 @@ impl PairView {
             Some(Err(failure)) => report.store_error = Some(failure.what),
         }
         // The store may have taken seconds to answer.
-        report.node = (**self.status.load()).clone();
+        report.node = (*self.status.load()).clone();
         report.at_unix_ms = wall_clock().0;
         report.machines = report.machines();
         report.health = report.node.health.clone();
@@ -261,7 +261,7 @@ pub(crate) mod tests {
     pub fn view() -> Arc<PairView> {
         let status = NodeStatus::starting(&Keyring::new(Keypair::new()));
         let line = SlotLine { slot: 7, owner: None, leads: true, has_block: true, vote: None };
-        Arc::new(PairView::new(Arc::new(ArcSwap::from_pointee(status)), None, Box::new(move || vec![line.clone()])))
+        Arc::new(PairView::new(Arc::new(PublishedStatus::new(status)), None, Box::new(move || vec![line.clone()])))
     }
 
     #[test]

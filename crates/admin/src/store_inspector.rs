@@ -1,6 +1,7 @@
 //! Reads and writes the vote store for `validator failover`, inside a running node or in the command's own process.
 //! Each call uses its own vote store handle, so it never waits for the thread that records votes.
 
+pub mod presence;
 mod rehearse;
 pub mod report;
 pub mod terms;
@@ -61,6 +62,7 @@ pub struct StoreInspector {
     pub vote_account: Option<Pubkey>,
     /// This machine's name, as the failover history records it.
     pub host: String,
+    pub presence: presence::PresenceFilter,
 }
 
 /// The timeouts for calls to the vote store. They are short, because an operator is waiting.
@@ -93,8 +95,13 @@ impl StoreInspector {
     /// Reads from the vote store the identity's owner, its heartbeat, any pause of failover, and the machines.
     pub fn view(&self) -> Result<StoreReport, Failure> {
         let mut store = self.store()?;
-        let snapshot = store.read().map_err(failure)?;
-        let pulse = store.pulse().map_err(failure)?;
+        let mut snapshot = None;
+        let read = || {
+            snapshot = Some(store.read()?);
+            store.pulse()
+        };
+        let pulse = self.presence.read(read).map_err(failure)?;
+        let snapshot = snapshot.expect("invariant: `read` has succeeded");
         Ok(StoreReport::of(store.describe(), self.identity()?, &snapshot, &pulse, wall_clock()))
     }
 

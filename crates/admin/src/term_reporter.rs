@@ -2,7 +2,6 @@
 
 use {
     crate::store_inspector::{StoreInspector, report::HistoryEntry, terms::SlotCounts},
-    arc_swap::ArcSwap,
     std::{
         fs,
         path::{Path, PathBuf},
@@ -10,7 +9,7 @@ use {
         time::Duration,
     },
     tandem_env::{exit::Failure, write_durably},
-    tandem_status::NodeStatus,
+    tandem_status::{NodeStatus, PublishedStatus},
 };
 
 /// A callback that returns each finalized identity handover's number and, if known, its missed votes and blocks.
@@ -38,10 +37,10 @@ impl TermReporter {
     }
 
     /// Writes reports on past handovers to etcd until the node stops. It calls etcd only while a report is pending.
-    pub async fn run(mut self, status: Weak<ArcSwap<NodeStatus>>) {
+    pub async fn run(mut self, status: Weak<PublishedStatus>) {
         while let Some(status) = status.upgrade() {
             let step = tokio::task::spawn_blocking(move || {
-                if let Err(failure) = self.step(&status.load_full()) {
+                if let Err(failure) = self.step(&status.load()) {
                     tracing::debug!("the history of terms cannot be completed now: {failure}");
                 }
                 self

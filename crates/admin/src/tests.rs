@@ -15,7 +15,7 @@ use {
     tandem_env::exit::{Failure, Status},
     tandem_identity::Keyring,
     tandem_status::{
-        HandoverReport, NodeStatus,
+        HandoverReport, NodeStatus, PublishedStatus,
         admission::{AdmissionReport, TicketFailure},
     },
     tandem_telemetry::VotePathReport,
@@ -31,7 +31,7 @@ struct Bench {
     ledger: TempDir,
     asked: Arc<Mutex<Vec<(Pubkey, bool)>>>,
     keyring: Arc<Keyring>,
-    status: Arc<ArcSwap<NodeStatus>>,
+    status: Arc<PublishedStatus>,
     server: Option<AdminServer>,
     runtime: tokio::runtime::Runtime,
 }
@@ -46,7 +46,7 @@ impl Bench {
         let runtime = tokio::runtime::Runtime::new().expect("threads");
         let keyring = Arc::new(Keyring::new(key(1)));
         let asked = Arc::new(Mutex::new(Vec::new()));
-        let status = Arc::new(ArcSwap::from_pointee(status()));
+        let status = Arc::new(PublishedStatus::new(status()));
         let mut contact = ContactInfo::new(key(1).pubkey(), 5_000_000, 7, Version::default());
         contact.set_socket(SocketTag::Gossip, SocketAddr::from(([127, 0, 0, 1], 8001))).expect("a good address");
         let context = AdminContext {
@@ -107,7 +107,7 @@ fn role_stage(asked: Arc<Mutex<Vec<(Pubkey, bool)>>>) -> impl Fn(RoleRequest) ->
                 };
                 reply.send(answer).expect("somebody waits");
             }
-            RoleRequest::Exit { reply } => reply.send(()).expect("somebody waits"),
+            RoleRequest::Exit { reply } => reply.send(true).expect("somebody waits"),
             RoleRequest::Failover(_) | RoleRequest::Import { .. } => panic!("nobody asks for this here"),
         }
         Ok(())
@@ -117,6 +117,8 @@ fn role_stage(asked: Arc<Mutex<Vec<(Pubkey, bool)>>>) -> impl Fn(RoleRequest) ->
 fn status() -> NodeStatus {
     NodeStatus {
         is_serving: false,
+        published_unix_ms: None,
+        stale: None,
         objection: None,
         standing: None,
         awaited_stake: None,
@@ -180,7 +182,7 @@ fn a_socket_left_by_a_dead_process_is_replaced() {
         started: UNIX_EPOCH,
         role: Box::new(|_| Err(Failure::failed("stopped"))),
         contact: Arc::new(ArcSwap::from_pointee(ContactInfo::new(key(1).pubkey(), 0, 0, Version::default()))),
-        status: Arc::new(ArcSwap::from_pointee(status())),
+        status: Arc::new(PublishedStatus::new(status())),
         voters: bench.keyring.authorized_voters(),
         change_setting: Box::new(|_| Ok(())),
         set_features: Box::new(|_, _| Ok(())),
@@ -287,7 +289,7 @@ fn admission_tickets_are_told_in_agaves_words() {
         ..AdmissionReport::default()
     };
     let reported = NodeStatus { vote_account: Some(vote_account.to_string()), standing: Some(standing), ..status() };
-    bench.status.store(Arc::new(reported));
+    bench.status.publish(reported);
     let expected = json!({
         "vote_account": vote_account,
         "voting_enabled": !bench.keyring.voters().is_empty(),

@@ -73,6 +73,11 @@ pub fn parse_label(text: &str) -> (ReleaseCause, &str) {
     [Exit, Silence, Handover, Failback, Failure, Operator].into_iter().find_map(split).unwrap_or((Operator, text))
 }
 
+/// Returns a text of [`label`] for display. It keeps the suffix, which names the operator's command.
+pub fn without_prefix(text: &str) -> &str {
+    text.strip_prefix("cause=").and_then(|rest| rest.split_once("; ")).map_or(text, |(_, reason)| reason)
+}
+
 fn affixes(cause: ReleaseCause) -> (&'static str, &'static str) {
     match cause {
         ReleaseCause::Operator => ("cause=operator; ", ""),

@@ -18,7 +18,7 @@ use {
     tandem_identity::{GossipIdentity, Keyring},
     tandem_ledger::BlockstoreReader,
     tandem_monitor::cluster_tip_tracker::ClusterTipTracker,
-    tandem_status::{AwaitedStake, NodeStatus, admission::AdmissionReport},
+    tandem_status::{AwaitedStake, NodeStatus, PublishedStatus, admission::AdmissionReport},
     tandem_telemetry::VotePath,
     tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
     tandem_wire::contact_info::ContactInfo,
@@ -54,7 +54,7 @@ pub struct NodeState {
     /// The node identity in use; written by the role stage.
     pub identity: Arc<ArcSwap<Pubkey>>,
     /// The status that the admin socket reports, written by the role stage.
-    pub status: Arc<ArcSwap<NodeStatus>>,
+    pub status: Arc<PublishedStatus>,
     pub blockstore: BlockstoreReader,
     pub history: Arc<History>,
     /// Slot events for subscribers. Each kind of event has its own channel, so that one cannot crowd out another.
@@ -119,7 +119,7 @@ impl NodeState {
             awaited_stake: Default::default(),
             contact: Arc::new(ArcSwap::from_pointee(contact)),
             identity: Arc::new(ArcSwap::from_pointee(keyring.node().pubkey())),
-            status: Arc::new(ArcSwap::from_pointee(NodeStatus::starting(keyring))),
+            status: Arc::new(PublishedStatus::new(NodeStatus::starting(keyring))),
             blockstore: setup.blockstore,
             history: Arc::new(setup.history),
             events: broadcast::Sender::new(EVENTS_BEHIND_MAX),

@@ -6,7 +6,6 @@ use {
         outbox::{Outbox, View},
         receiver::Target,
     },
-    arc_swap::ArcSwap,
     std::{
         collections::BTreeMap,
         io,
@@ -17,7 +16,7 @@ use {
     },
     tandem_env::{wall_clock, write_durably},
     tandem_status::{
-        NodeStatus,
+        NodeStatus, PublishedStatus,
         check::{self, Check},
         health::{Delivery, HealthInputs, OtherDeliveries, SentState},
     },
@@ -25,7 +24,7 @@ use {
 
 /// The notifier's handles on a running node. The notifier's threads end once the node has dropped its status.
 pub struct Node {
-    pub status: Weak<ArcSwap<NodeStatus>>,
+    pub status: Weak<PublishedStatus>,
     pub inputs: Arc<HealthInputs>,
     pub host: String,
     /// The file that records what each destination was last notified of, so restarts neither repeat nor lose an alert.
@@ -103,7 +102,7 @@ impl Shared {
     fn ping(&self, receiver: &Receiver, mut delivery: Delivery) {
         let (mut pause, mut last) = (POLL_EVERY, self.next_status(Duration::ZERO));
         while let Some(status) = self.next_status(pause) {
-            if last.replace(status.clone()).is_some_and(|last| Arc::ptr_eq(&last, &status)) {
+            if status.stale.is_some() || last.replace(status.clone()).is_some_and(|last| Arc::ptr_eq(&last, &status)) {
                 continue;
             }
             let result = receiver.send(&Message::default());
@@ -118,7 +117,7 @@ impl Shared {
 
     fn next_status(&self, pause: Duration) -> Option<Arc<NodeStatus>> {
         thread::sleep(pause);
-        Some(self.node.status.upgrade()?.load_full())
+        Some(self.node.status.upgrade()?.load())
     }
 
     fn view<'a>(&self, status: &'a NodeStatus, others: Option<&'a OtherDeliveries>) -> View<'a> {

@@ -166,6 +166,9 @@ fn member(machines: &Machines, member: &ClusterMember) -> Member {
 /// Returns a validator's failover role, in as much detail as the planner needs.
 pub fn role(facts: &Facts) -> Role {
     let Some(node) = facts.node() else { return Role::Starting(facts.silence.clone()) };
+    if let Some(cause) = node.stale.as_ref().filter(|_| node.role == "STANDBY") {
+        return Role::Unfit(cause.clone());
+    }
     let presence = facts.store().and_then(|store| store.machines.iter().find(|it| it.identity == node.identity));
     let unfit = node.problems.iter().find(|problem| problem.prevents_duty).map(|problem| &problem.what);
     let objection = presence.and_then(|presence| presence.objection.as_ref());
@@ -201,8 +204,11 @@ pub fn votes(machines: &Machines) -> Votes {
     let nodes: Vec<&NodeStatus> = machines.0.iter().filter_map(Remote::node).filter(|node| node.caught_up).collect();
     let store = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store());
     let record = store.and_then(|store| store.owner.as_ref());
-    let cause = record.and_then(legacy::release_cause);
-    let is_silenced = matches!(cause, Some(ReleaseCause::Silence | ReleaseCause::Exit));
+    let is_silenced = match store.and_then(|store| store.directives.as_ref()) {
+        Some(directives) => directives.silence.is_some() || directives.exit.is_some(),
+        // An older version reports no directives.
+        None => matches!(record.and_then(legacy::release_cause), Some(ReleaseCause::Silence | ReleaseCause::Exit)),
+    };
     let is_excluded = nodes.iter().any(|node| node.standing.as_ref().is_some_and(|standing| !standing.counts));
     if nodes.is_empty() || is_silenced || is_excluded || store.is_some() && record.is_none() {
         return Votes::NotExpected;

@@ -12,9 +12,13 @@ pub mod earnings;
 pub mod health;
 mod node_status;
 pub mod problem;
+mod published;
 pub mod slots;
 
-pub use node_status::{
-    AbsentMachine, AwaitedStake, EngineStatus, FailoverStatus, HandoverReport, ImportReport, NodeStatus, PairLink,
-    StepDownReport, TwinReport,
+pub use {
+    node_status::{
+        AbsentMachine, AwaitedStake, EngineStatus, FailoverStatus, HandoverReport, ImportReport, NodeStatus, PairLink,
+        StepDownReport, TwinReport,
+    },
+    published::PublishedStatus,
 };

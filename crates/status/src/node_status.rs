@@ -97,6 +97,12 @@ pub struct NodeStatus {
     /// Whether RPC clients should use this machine. It must be caught up, and a caught-up standby is preferred.
     #[serde(default)]
     pub is_serving: bool,
+    /// The wall clock time at which the role stage made this status, for display only.
+    #[serde(default)]
+    pub published_unix_ms: Option<u64>,
+    /// A message for the operator if the role stage has stopped updating this status.
+    #[serde(default)]
+    pub stale: Option<String>,
 }
 
 impl NodeStatus {
@@ -142,6 +148,8 @@ impl NodeStatus {
             pair_link: None,
             feature_settings: None,
             is_serving: false,
+            published_unix_ms: None,
+            stale: None,
         }
     }
 

@@ -155,6 +155,8 @@ impl ProblemKind {
             }
             // Both machines see a partition of the cluster, and neither would be the better owner.
             Self::StakeUnreachable | Self::VotedBlocksMissing => false,
+            // Unreadable directives forbid claims on every machine, and do not stop an owner.
+            Self::DirectivesUnreadable => false,
         }
     }
 }

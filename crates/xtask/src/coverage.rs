@@ -14,8 +14,14 @@ use {
     },
 };
 
-const FOLDERS: [&str; 5] =
-    ["crates/coordination/src", "crates/failover/src", "crates/role/src", "crates/fence/src", "tower-storage/src"];
+const FOLDERS: [&str; 6] = [
+    "crates/coordination/src",
+    "crates/failover/src",
+    "crates/monitor/src",
+    "crates/role/src",
+    "crates/fence/src",
+    "tower-storage/src",
+];
 
 /// The number of executable lines, and of those that ran.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]

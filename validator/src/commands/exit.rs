@@ -1,7 +1,7 @@
 //! The command `validator exit`.
 
 use {
-    super::wait_for_restart_window,
+    super::{on_chain, wait_for_restart_window},
     crate::args::ExitArgs,
     serde_json::json,
     std::{path::Path, time::Duration},
@@ -16,8 +16,19 @@ pub fn exit(ledger: &Path, args: &ExitArgs) -> Result<(), Failure> {
     }
     let mut client = AdminClient::connect(ledger)?;
     let running = client.running();
-    client.call::<()>("exit", json!([]))?;
+    let owns_shared_identity =
+        on_chain::running(ledger).is_some_and(|it| it.role == "ACTIVE" && it.store.starts_with("etcd"));
+    // agave refuses the parameter, and an older version ignores it.
+    let is_recorded: Option<bool> =
+        client.call("exit", if owns_shared_identity { json!([true]) } else { json!([]) })?;
     println!("Exit request sent");
+    if is_recorded == Some(false) {
+        eprintln!("warning: etcd has not recorded the exit, so a standby with --failover auto may take over at once");
+    } else if owns_shared_identity {
+        eprintln!(
+            "note: a standby with --failover auto and --failover-after-exit takes over unless this validator is back in time"
+        );
+    }
     if !args.no_wait_for_exit {
         if !running.ends_within(END_TIME_MAX) {
             let what = format!("the validator of {} still runs after {END_TIME_MAX:?}", ledger.display());

@@ -87,6 +87,7 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
         pair_identity,
         vote_account: None,
         host,
+        presence: Default::default(),
     }))
 }
 

@@ -10,12 +10,26 @@ use {
         health::evidence::{Candidate, Obstacle, PastTime, Standby},
         problem::{Problem, ProblemKind},
     },
-    tandem_types::{MonoTime, UnixMillis},
+    tandem_types::{MonoTime, Slot, UnixMillis},
 };
 
 /// This machine and its known failover peers, by name.
 #[derive(Default)]
-pub(super) struct Machines(BTreeMap<String, Machine>);
+pub(super) struct Machines {
+    by_name: BTreeMap<String, Machine>,
+    sightings: Vec<Sighting>,
+}
+
+/// One status record of the latest read. It is dated by our monotonic clock, because wall clocks can step.
+#[derive(Clone)]
+struct Sighting {
+    /// The writer's host name and start time.
+    process: (String, UnixMillis),
+    written_at: UnixMillis,
+    first_read_at: MonoTime,
+    /// Whether this record has replaced another of the same process, which therefore ran at the same time as ours.
+    is_rewritten: bool,
+}
 
 pub(super) struct Machine {
     pub record: PresenceRecord,
@@ -29,6 +43,10 @@ pub(super) struct Machine {
     was_ready: bool,
     /// The time at which the machine was last voting or ready as a standby, or else was first seen.
     ready_at: MonoTime,
+    /// The time at which the machine's tip last changed, or was close to ours.
+    advanced_at: MonoTime,
+    /// Whether this standby's tip stands still although ours is ahead, whatever it reports about itself.
+    is_stuck: bool,
 }
 
 /// The display name for a failover peer whose own name (host name and ledger path) equals this machine's.
@@ -37,7 +55,8 @@ pub(super) const NAMESAKE: &str = "the other machine";
 impl Machines {
     /// Updates the machine `name` from its published status record. `wall` is the local wall clock time.
     pub fn note(&mut self, name: &str, record: &PresenceRecord, now: MonoTime, wall: UnixMillis) {
-        let known = self.0.get(name).filter(|known| known.record.started_at == record.started_at && !known.is_down);
+        let known =
+            self.by_name.get(name).filter(|known| known.record.started_at == record.started_at && !known.is_down);
         let is_ready = record.role == "ACTIVE" || obstacle(record).is_none();
         let machine = Machine {
             record: record.clone(),
@@ -47,56 +66,71 @@ impl Machines {
             is_down: false,
             was_ready: is_ready || known.is_some_and(|known| known.was_ready),
             ready_at: known.filter(|_| !is_ready).map_or(now, |known| known.ready_at),
+            advanced_at: known.filter(|known| known.record.tip == record.tip).map_or(now, |known| known.advanced_at),
+            is_stuck: false,
         };
-        self.0.insert(name.to_owned(), machine);
+        self.by_name.insert(name.to_owned(), machine);
     }
 
     /// Updates the failover peers' state from a read of etcd that was sent at `read_at`.
     pub fn note_others(&mut self, here: &PresenceRecord, pulse: &PairActivity, read_at: MonoTime, now: MonoTime) {
-        let mut records: Vec<&PresenceRecord> = pulse.machines.iter().collect();
+        self.sightings = pulse.machines.iter().map(|record| self.sighting(record, read_at)).collect();
+        let mut records: Vec<_> = pulse.machines.iter().zip(&self.sightings).collect();
         // The record of a process outlives it by seconds, so a restarted machine has two.
-        records.sort_by_key(|record| record.at);
+        records.sort_by_key(|(record, seen)| (seen.first_read_at, record.at));
         let present: BTreeMap<&str, &PresenceRecord> =
-            records.into_iter().filter_map(|record| Some((name_of(record, here)?, record))).collect();
+            records.into_iter().filter_map(|(record, seen)| Some((name_of(record, seen, here)?, record))).collect();
         for (name, record) in &present {
             self.note(name, record, now, here.at);
         }
         let owner = pulse.owner.as_ref().map(|owner| &owner.value).filter(|owner| !owner.released);
-        if let Some(owner) = owner.filter(|owner| !self.0.contains_key(&owner.host)) {
+        if let Some(owner) = owner.filter(|owner| !self.by_name.contains_key(&owner.host)) {
             // The owner died before this process started.
             let (host, version) = (owner.host.clone(), owner.version.clone());
             let record = PresenceRecord { host, version, role: "ACTIVE".into(), ..PresenceRecord::default() };
             self.note(&owner.host, &record, now, here.at);
         }
-        for (name, machine) in &mut self.0 {
+        for (name, machine) in &mut self.by_name {
+            if !here.caught_up || here.tip <= machine.record.tip.saturating_add(CLOSE_SLOTS) {
+                machine.advanced_at = now;
+            }
+            machine.is_stuck = machine.record.role == "STANDBY" && read_at.since(machine.advanced_at) >= STUCK_AFTER;
             if *name != here.host && !present.contains_key(name.as_str()) {
                 machine.is_down = read_at.since(*machine.missing_since.get_or_insert(read_at)) >= MISSING_MAX;
             }
         }
         // Two running machines are a pair again, so a third that is down has been replaced.
         if !present.is_empty() {
-            self.0.retain(|name, machine| !machine.is_down || owner.is_some_and(|owner| owner.host == *name));
+            self.by_name.retain(|name, machine| !machine.is_down || owner.is_some_and(|owner| owner.host == *name));
         }
+    }
+
+    fn sighting(&self, record: &PresenceRecord, read_at: MonoTime) -> Sighting {
+        let process = (record.host.clone(), record.started_at);
+        let mut earlier = self.sightings.iter().filter(|seen| seen.process == process).peekable();
+        let is_rewritten = earlier.peek().is_some();
+        let known = earlier.find(|seen| seen.written_at == record.at).cloned();
+        known.unwrap_or(Sighting { process, written_at: record.at, first_read_at: read_at, is_rewritten })
     }
 
     /// Returns the machine of this name, whether it runs or is down.
     pub fn get(&self, name: &str) -> Option<&Machine> {
-        self.0.get(name)
+        self.by_name.get(name)
     }
 
     /// Returns the known machines except the one of this name.
     pub fn except<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a String, &'a Machine)> {
-        self.0.iter().filter(move |(other, _)| *other != name)
+        self.by_name.iter().filter(move |(other, _)| *other != name)
     }
 
     /// Returns the names of all known machines.
     pub fn names(&self) -> impl Iterator<Item = &String> {
-        self.0.keys()
+        self.by_name.keys()
     }
 
     /// Returns the machine best able to take over the identity from `owner`, or `None` if no other was ever seen.
     pub fn standby(&self, owner: Option<&str>, now: MonoTime) -> Option<Standby> {
-        let others = self.0.iter().filter(|(name, _)| Some(name.as_str()) != owner);
+        let others = self.by_name.iter().filter(|(name, _)| Some(name.as_str()) != owner);
         let running = others.clone().filter(|(_, machine)| !machine.is_down);
         let candidates = running.map(|(name, machine)| machine.candidate(name, now));
         if let Some(best) = candidates.min_by_key(|it| (it.unfit.is_some(), it.obstacle.is_some())) {
@@ -112,7 +146,7 @@ impl Machines {
 
     /// Describes the machines that are down.
     pub fn absent(&self) -> Vec<AbsentMachine> {
-        let down = self.0.iter().filter(|(_, machine)| machine.is_down);
+        let down = self.by_name.iter().filter(|(_, machine)| machine.is_down);
         let describe = |(name, machine): (&String, &Machine)| AbsentMachine {
             host: name.clone(),
             version: machine.record.version.clone(),
@@ -141,9 +175,12 @@ impl Machine {
             host: name.to_owned(),
             is_automatic: self.record.auto.is_some(),
             unfit: self.record.is_unfit.then(unfit),
-            obstacle: obstacle(&self.record),
+            obstacle: self
+                .is_stuck
+                .then_some(Obstacle::NotCaughtUp { tip: self.record.tip })
+                .or(obstacle(&self.record)),
             was_ready: self.was_ready,
-            not_ready_for: now.since(self.ready_at),
+            not_ready_for: now.since(if self.is_stuck { self.ready_at.min(self.advanced_at) } else { self.ready_at }),
         }
     }
 }
@@ -153,12 +190,12 @@ pub(super) fn is_stepping_down(role: &str) -> bool {
 }
 
 /// Returns the failover peer that wrote a status record, or `None` if this or an earlier local process wrote it.
-fn name_of<'a>(record: &'a PresenceRecord, here: &PresenceRecord) -> Option<&'a str> {
+fn name_of<'a>(record: &'a PresenceRecord, seen: &Sighting, here: &PresenceRecord) -> Option<&'a str> {
     if record.host != here.host {
         return Some(&record.host);
     }
     let is_other_process = record.started_at != here.started_at && record.started_at != UnixMillis(0);
-    (is_other_process && record.at > here.started_at).then_some(NAMESAKE)
+    (is_other_process && seen.is_rewritten).then_some(NAMESAKE)
 }
 
 fn obstacle(record: &PresenceRecord) -> Option<Obstacle> {
@@ -181,3 +218,7 @@ fn parse_problem(text: &str, kind: &str) -> Problem {
 /// How long a machine's status record may be missing from etcd before the machine counts as down. A running machine
 /// whose etcd lease has expired writes the record again within this time.
 const MISSING_MAX: Duration = Duration::from_millis(1_500);
+/// The slots by which the tips of two healthy machines may differ while the cluster stands still.
+const CLOSE_SLOTS: Slot = 4;
+/// How long a standby's tip may stand still behind ours. With the delays of its write and our read, that is under 10 s.
+const STUCK_AFTER: Duration = Duration::from_secs(6);

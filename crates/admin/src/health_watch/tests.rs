@@ -3,7 +3,10 @@
 use {
     crate::{
         disks::Trend,
-        health_watch::{HealthWatch, Observation, StoreView, VoterKeys},
+        health_watch::{
+            HealthWatch, Observation, StoreView, VoterKeys,
+            machines::{Machines, NAMESAKE},
+        },
     },
     serde_json::json,
     tandem_coordination::{activity::PairActivity, hints::PresenceRecord},
@@ -13,7 +16,10 @@ use {
         records::{OwnerRecord, Preference},
     },
     tandem_identity::Keyring,
-    tandem_monitor::vote_log::{BlockSample, VoteLog},
+    tandem_monitor::{
+        presence::PresenceAges,
+        vote_log::{BlockSample, VoteLog},
+    },
     tandem_status::{
         NodeStatus, PairLink,
         check::{
@@ -21,6 +27,7 @@ use {
             Level::{Bad, Fine, Warn},
         },
         health::{EtcdReport, Health, MemberAnswer, MemberOutcome, evidence::LeaderSlot},
+        problem::{Problem, ProblemKind},
     },
     tandem_types::{InstanceId, Keypair, MonoTime, Term, UnixMillis},
 };
@@ -33,6 +40,11 @@ struct Machine {
     read: Option<(MonoTime, PairActivity)>,
     health: Health,
     voter_keys: VoterKeys,
+    /// The slot at which replay hangs.
+    tip_max: u64,
+    /// Whether the process hangs while its record stays in etcd.
+    keeps_lease: bool,
+    ages: PresenceAges,
 }
 
 struct Pair {
@@ -57,6 +69,9 @@ impl Machine {
             read: None,
             health: Health::default(),
             voter_keys: VoterKeys::Held,
+            tip_max: u64::MAX,
+            keeps_lease: false,
+            ages: PresenceAges::default(),
         }
     }
 }
@@ -91,17 +106,25 @@ impl Pair {
         self.ms += 100;
         let (now, slot, pulse) = (MonoTime::from_millis(self.ms), self.ms / 400, self.pulse());
         for (index, machine) in self.machines.iter_mut().enumerate().filter(|(_, machine)| machine.is_running) {
-            (machine.record.at, machine.record.tip) = (UnixMillis(self.ms), slot);
+            (machine.record.at, machine.record.tip) = (UnixMillis(self.ms), slot.min(machine.tip_max));
             if self.ms.is_multiple_of(400) {
                 let (has_vote, last_vote) = (self.votes_land, Some(slot));
-                let block =
-                    BlockSample { slot, is_own: false, has_vote, last_vote, is_alpenglow: true, can_count: true };
+                let block = BlockSample {
+                    slot,
+                    has_vote,
+                    last_vote,
+                    is_alpenglow: true,
+                    can_count: true,
+                    ..Default::default()
+                };
                 machine.votes.note(block);
                 machine.watch.note_progress(now);
                 machine.watch.note_leader_slot(LeaderSlot { slot, has_block: true });
             }
             if self.ms.is_multiple_of(1_000) && self.etcd_answers {
-                machine.read = Some((now, pulse.clone()));
+                let mut pulse = pulse.clone();
+                machine.ages.correct(now, slot, &mut pulse.machines);
+                machine.read = Some((now, pulse));
             }
             let term = (index == self.owner && machine.record.role != "STANDBY").then_some(self.term);
             let node = NodeStatus { tip: slot, term, ..self.status.clone() };
@@ -123,7 +146,7 @@ impl Pair {
 
     /// Returns the simulated content of etcd. A stopped machine's status record stays for the 3 s of its lease.
     fn pulse(&self) -> PairActivity {
-        let records = self.machines.iter().map(|machine| machine.record.clone());
+        let leased = self.machines.iter().filter(|it| it.keeps_lease || it.record.at.0 + 3_000 > self.ms);
         let value = OwnerRecord {
             term: Term(self.term),
             instance: InstanceId([0; 16]),
@@ -144,7 +167,7 @@ impl Pair {
             release_cause: None,
             handover_cause: None,
         };
-        let machines = records.filter(|record| record.at.0 + 3_000 > self.ms).collect();
+        let machines = leased.map(|machine| machine.record.clone()).collect();
         PairActivity { owner: Some(Versioned { value, mod_revision: 1 }), machines, ..PairActivity::default() }
     }
 
@@ -290,6 +313,47 @@ fn lost_votes_stay_red_when_etcd_falls_silent() {
     (pair.machines[0].is_running, pair.votes_land, pair.etcd_answers) = (false, false, false);
     pair.run(3);
     (0..20).for_each(|second| assert_eq!(pair.run(1)[0], Bad, "{second}"));
+}
+
+#[test]
+fn a_standby_is_red_within_ten_seconds_whenever_its_record_freezes_after_its_tip() {
+    for frozen_after in 0..=10 {
+        let mut pair = Pair::healthy(HOSTS);
+        (pair.machines[1].tip_max, pair.machines[1].keeps_lease) = (pair.ms / 400, true);
+        for step in 0..200 {
+            pair.machines[1].is_running = step < frozen_after * 10;
+            pair.step();
+            assert!(step < 90 || pair.check("standby").0 == Bad, "{frozen_after} {step}: {}", pair.headline(0));
+        }
+        (pair.machines[1].tip_max, pair.machines[1].is_running) = (u64::MAX, true);
+        assert_eq!(pair.run(3), [Fine; 3]);
+    }
+}
+
+#[test]
+fn the_record_that_changes_is_the_running_process_whatever_the_clocks_say() {
+    let record =
+        |host, started_at, at| PresenceRecord { at: UnixMillis(at), ..Machine::start(host, "", started_at).record };
+    let mut machines = Machines::default();
+    for second in 1..6 {
+        // Both machines have restarted after their clocks were set back. A namesake with a slow clock joins later.
+        let (here, now) = (record("a", 500, 500 + second), MonoTime::from_millis(second * 1_000));
+        let mut records = vec![here.clone(), record("a", 800, 900), record("b", 800, 900), record("b", 1, second)];
+        records.extend((second >= 4).then(|| record("a", 1, second)));
+        machines.note_others(&here, &PairActivity { machines: records, ..PairActivity::default() }, now, now);
+        assert!(second == 1 || machines.get("b").unwrap().record.started_at == UnixMillis(1));
+        assert_eq!(machines.get(NAMESAKE).is_some(), second == 5);
+    }
+}
+
+#[test]
+fn unreadable_directives_turn_the_standby_check_red_with_the_cure() {
+    let (mut pair, kind) = (Pair::healthy(HOSTS), ProblemKind::DirectivesUnreadable);
+    let (what, remedy) = ("unreadable".into(), "reset them".into());
+    pair.status.problems =
+        vec![Problem { kind: kind.name().into(), what, remedy, prevents_duty: kind.prevents_duty() }];
+    assert_eq!(pair.run(1), [Fine, Fine, Bad]);
+    assert_eq!(pair.machines[0].health.checks[2].remedy.as_deref(), Some("reset them"));
 }
 
 fn healthy_etcd() -> EtcdReport {

@@ -11,7 +11,7 @@ use {
     tandem_admin::{AdminContext, AdminServer, pair::PairView, socket_path},
     tandem_env::exit::Failure,
     tandem_identity::Keyring,
-    tandem_status::NodeStatus,
+    tandem_status::{NodeStatus, PublishedStatus},
     tandem_wire::contact_info::{ContactInfo, Version},
     tempfile::TempDir,
     tokio::{
@@ -50,7 +50,7 @@ fn check(input: &[u8]) -> bool {
 
 fn start() -> (AdminServer, TempDir) {
     let (ledger, keyring) = (tempfile::tempdir().unwrap(), Arc::new(Keyring::new(KEYPAIR.insecure_clone())));
-    let status = Arc::new(ArcSwap::from_pointee(NodeStatus::starting(&keyring)));
+    let status = Arc::new(PublishedStatus::new(NodeStatus::starting(&keyring)));
     let context = AdminContext {
         rpc_addr: None,
         started: UNIX_EPOCH,

@@ -66,7 +66,7 @@ impl Watch {
         let run = move || {
             let started = Instant::now();
             while let Some(node_state) = self.node_state.upgrade() {
-                let status = node_state.status.load_full();
+                let status = node_state.status.load();
                 self.check_shred_version(&node_state, &status);
                 self.check_lag(started.elapsed(), &node_state, &status);
                 drop(node_state);

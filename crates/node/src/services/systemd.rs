@@ -2,7 +2,6 @@
 
 use {
     crate::{signals, stage::ExitLatch},
-    arc_swap::ArcSwap,
     sd_notify::NotifyState,
     std::{
         fs::File,
@@ -15,14 +14,14 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_role::event::RoleState,
-    tandem_status::NodeStatus,
+    tandem_status::{NodeStatus, PublishedStatus},
 };
 
 /// How long a failed node waits to release the identity. After that, the standby relies on the missing heartbeat.
 const RELEASE_WAIT: Duration = Duration::from_secs(2);
 
 pub struct Service {
-    status: Arc<ArcSwap<NodeStatus>>,
+    status: Arc<PublishedStatus>,
     /// The node status at the last poll. Updates are detected by pointer comparison, so it must stay allocated.
     seen: Arc<NodeStatus>,
     last_line: String,
@@ -30,14 +29,14 @@ pub struct Service {
 
 impl Service {
     /// Tells systemd that the node is ready, though it may still be catching up, and creates the file `complete`.
-    pub fn ready(status: Arc<ArcSwap<NodeStatus>>, complete: Option<&Path>) -> Self {
+    pub fn ready(status: Arc<PublishedStatus>, complete: Option<&Path>) -> Self {
         if let Some(file) = complete
             && let Err(error) = File::create(file)
         {
             tracing::error!("--init-complete-file {}: {error}; scripts that wait for it will hang", file.display());
         }
         notify_systemd(&[NotifyState::Ready]);
-        Self { seen: status.load_full(), status, last_line: String::new() }
+        Self { seen: status.latest(), status, last_line: String::new() }
     }
 
     /// Pings systemd's watchdog until the node must exit, and returns why. If the process is about to re-execute
@@ -56,7 +55,7 @@ impl Service {
 
     /// Releases the identity if a stage has failed while this node owns it, so that a standby can take over at once.
     fn release_after_failure(&self, failure: &Failure, exit: &ExitLatch) {
-        let status = self.status.load_full();
+        let status = self.status.latest();
         let owns = status.term.is_some() && status.role != RoleState::Locked.to_string();
         // No other machine can see a folder, so a release there would only delay the exit.
         if owns && status.store.starts_with("etcd") && signals::give_up(failure.to_string()) {
@@ -68,7 +67,7 @@ impl Service {
     /// Pings the watchdog only if the role stage has published a new status. If that stage hangs, systemd stops the
     /// node, and the other machine can take the identity.
     fn poll(&mut self) {
-        let status = self.status.load_full();
+        let status = self.status.latest();
         if Arc::ptr_eq(&status, &self.seen) {
             return;
         }

@@ -192,7 +192,7 @@ impl GossipStage {
                 Effect::Votes(votes) => self.votes(votes),
                 Effect::ContactChanged(node) => changed.push(node),
                 Effect::DuplicateProof { slot, proof, .. } => self.duplicate(slot, &proof)?,
-                Effect::IdentityElsewhere { .. } if self.shared.node_state.status.load().is_stepping_down() => {}
+                Effect::IdentityElsewhere { .. } if self.shared.node_state.status.latest().is_stepping_down() => {}
                 Effect::IdentityElsewhere { contact, alive, .. } => {
                     tracing::warn!(identity = %contact.pubkey, alive, gossip = ?contact.gossip(),
                         "another node uses our identity in gossip");

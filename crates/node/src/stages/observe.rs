@@ -120,7 +120,7 @@ pub fn note_own_vote(
     };
     // Only an owner checks. A standby sees the owner's votes, and a restarted node replays its own earlier ones.
     if node_state.gossip_identity.is_owner()
-        && !node_state.status.load().is_stepping_down()
+        && !node_state.status.latest().is_stepping_down()
         && node_state.own_tower_votes.is_foreign(slot, signature)
     {
         node_state.counters.add(Counter::OwnVotesElsewhere, 1);

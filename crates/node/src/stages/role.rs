@@ -130,7 +130,10 @@ impl RoleStage {
     fn take(&mut self, now: MonoTime, input: RoleInput) -> Result<(), Failure> {
         let (driver, io) = (&mut self.driver, &mut self.io);
         match input {
-            RoleInput::Event(event) => driver.event(now, event, io),
+            RoleInput::Event(event) => {
+                io.is_release_unrecorded &= !matches!(event, Event::Released);
+                driver.event(now, event, io)
+            }
             RoleInput::Claimed(claim) => {
                 io.stopwatch.claimed();
                 driver.claimed(now, *claim, io)
@@ -152,6 +155,7 @@ impl RoleStage {
                 }
                 io.shared.node_state.is_restarting.store(false, Relaxed);
                 io.exits.push(reply);
+                io.is_release_unrecorded |= driver.machine().role() == RoleState::Active;
                 driver.event(now, Event::Shutdown, io)
             }
             RoleInput::Request(RoleRequest::SetIdentity { keypair, flags, reply }) => {

@@ -194,6 +194,7 @@ impl Store {
                     pair_identity,
                     vote_account,
                     host,
+                    presence: Default::default(),
                 })
             }
         }

@@ -3,7 +3,6 @@
 use {
     super::{machine::etcd_defaults, timing::Timing},
     crate::certs,
-    arc_swap::ArcSwap,
     serde_json::Value,
     std::{path::Path, process::Command, sync::Arc, time::Duration},
     tandem_admin::etcd_leader::follow_owner,
@@ -16,7 +15,7 @@ use {
         pki::{CertFiles, Pki},
         until,
     },
-    tandem_status::NodeStatus,
+    tandem_status::{NodeStatus, PublishedStatus},
     tandem_types::Keypair,
 };
 
@@ -54,7 +53,7 @@ fn the_leader_follows_the_owner_and_a_member_that_is_cut_off_starts_no_election(
     let mut options = EtcdOptions { leader_follows_owner: true, ..cluster.options() };
     options.endpoints.swap(0, own);
     let owner = NodeStatus { role: "ACTIVE".into(), ..NodeStatus::starting(&Keyring::new(Keypair::new())) };
-    let owner = Arc::new(ArcSwap::from_pointee(owner));
+    let owner = Arc::new(PublishedStatus::new(owner));
     follow_owner(&EtcdKv::open(options).unwrap(), &owner).unwrap();
     until("the owner's member leads", LIMIT, &mut [], || {
         let leader = cluster.leader().ok();

@@ -5,6 +5,7 @@ use {
     serde::Serialize,
     tandem_admin::{pair::in_plain_words, store_inspector::report::HistoryEntry},
     tandem_config::args::PairFolderArgs,
+    tandem_coordination::legacy,
     tandem_env::exit::Failure,
 };
 
@@ -31,7 +32,7 @@ pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Re
     let (claim, before) = (&claims[index], index.checked_sub(1).map(|index| &claims[index]));
     let [term, slot] = [claim.term, claim.slot_at_claim].map(Option::unwrap_or_default);
     out.line(&format!("Term {term}: {} claimed the identity at slot {slot}.", claim.host));
-    out.line(&format!("Cause:  {}", if claim.what == "restart" { "its validator started" } else { &claim.what }));
+    out.line(&format!("Cause:  {}", if claim.what == legacy::RESTART { "its validator started" } else { &claim.what }));
     if let Some(before) = before {
         let end = before.failure.clone().or(before.ended.as_deref().map(in_plain_words));
         out.line(&format!("Before: {}: {}", before.host, end.as_deref().unwrap_or("it has not reported a cause")));

@@ -73,6 +73,7 @@ fn row(remote: &Remote, machine: &plan::Machine) -> Row {
         _ if remote.machine.is_lost => Some("LOST"),
         _ if remote.error.is_some() => Some("UNREACHABLE"),
         (None, _) => None,
+        _ if node.is_some_and(|node| node.stale.is_some()) => Some("HUNG"),
         (_, Some("ACTIVE")) => Some("owner"),
         (_, Some("STANDBY")) => Some("standby"),
         (_, Some(other)) => Some(other),

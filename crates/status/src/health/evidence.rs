@@ -143,6 +143,7 @@ impl Default for Evidence {
             owner: Owner::Unknown,
             chain: Chain::Behind(None),
             votes: Votes::default(),
+            omitting_leaders: Vec::new(),
             has_stake: true,
             admission: None,
             leader_slots: Vec::new(),

@@ -59,7 +59,7 @@ fn check_machine(standby: &Standby) -> Check {
             escalate(
                 warn(
                     format!("no standby since {since}: {host} {why}"),
-                    format!("start the validator on {host}; if it is running, check its connection to etcd"),
+                    format!("start the validator on {host}; if it runs, check its disks and its connection to etcd"),
                 ),
                 !has_handed_over || since.elapsed >= RESTART_MAX,
             )

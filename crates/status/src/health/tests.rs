@@ -188,3 +188,15 @@ fn the_standby_is_red_when_it_could_not_take_over_and_is_not_just_starting() {
         ),
     ]);
 }
+
+#[test]
+fn the_first_three_leaders_that_omit_our_votes_are_named() {
+    fn leaders(names: &str) -> Vec<String> {
+        names.chars().map(String::from).collect()
+    }
+    check(&[
+        (|it| it.omitting_leaders = leaders("X"), [Fine; 3], "(leaders that leave its votes out: X)"),
+        (|it| it.omitting_leaders = leaders("VWXYZ"), [Fine; 3], "out: V, W, X and 2 more)"),
+        (|it| (it.omitting_leaders, it.votes.missing) = (leaders("XY"), 11), [Warn, Fine, Fine], "X, Y), but 11 of"),
+    ]);
+}

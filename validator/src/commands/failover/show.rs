@@ -108,6 +108,9 @@ fn print_node(node: &NodeStatus) {
         .slots_behind
         .map_or("the cluster's tip is not known yet".to_owned(), |slots| format!("{slots} slots behind"));
     println!("this node  {} as {}, slot {} ({behind})", node.role, node.identity, node.tip);
+    if let Some(cause) = &node.stale {
+        println!("           STALE: {cause}");
+    }
     for machine in &node.absent_machines {
         println!("           DOWN since {}: {}", date(UnixMillis(machine.since_unix_ms)), machine.host);
     }

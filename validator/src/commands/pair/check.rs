@@ -61,13 +61,14 @@ fn inspect(ledger: &Path, findings: &mut Vec<Finding>) -> Result<(), Failure> {
         findings.push(Finding::fail(
             "other machine",
             "not there",
-            "no other validator of this identity is connected to etcd, so nothing could take over",
+            "no other validator of this identity updates its status in etcd, so nothing could take over",
             "start it, with the same etcd and vote account; its own `validator pair check` says what it lacks",
         ));
     }
     for (age, machine) in others.values() {
         findings.extend(other(machine, *age));
         findings.extend(problems_of(&machine.host, &PeerProblems::from_presence(machine)));
+        findings.extend(here.as_ref().and_then(|here| compare_names(here, machine)));
         findings.extend(here.as_ref().and_then(|here| compare_tips(here, machine)));
         findings.extend(here.as_ref().and_then(|here| compare_routes(here, machine)));
         findings.extend(
@@ -116,6 +117,18 @@ fn problems_of(host: &str, reported: &PeerProblems) -> Option<Finding> {
     })
 }
 
+/// Warns if another process has this machine's name, which consists of the host name and the ledger's path.
+fn compare_names(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding> {
+    (here.host == other.host && here.started_at != other.started_at).then(|| {
+        Finding::warn(
+            "machine names",
+            format!("both machines are called {}", here.host),
+            "the history cannot tell them apart, and a restarted machine may take the other's claim for its own",
+            "on the standby: hostnamectl set-hostname NAME, and restart its validator",
+        )
+    })
+}
+
 /// Warns if the two failover machines have different Jito tip flags. Returns `None` if neither has any.
 fn compare_tips(here: &PresenceRecord, other: &PresenceRecord) -> Option<Finding> {
     let subject = format!("tips on {}", other.host);
@@ -142,6 +155,10 @@ fn compare_routes(here: &PresenceRecord, other: &PresenceRecord) -> Option<Findi
 fn takeover(client: &mut AdminClient) -> Result<Finding, Failure> {
     // The role is read again, because it may have changed during the seconds of the checks before this one.
     let status: NodeStatus = client.call("tandemStatus", json!([]))?;
+    // The plan comes from the role stage, which would not answer.
+    if let Some(cause) = status.stale {
+        return Ok(Finding::fail("takeover", "is not possible", cause, "check the disks, and restart the validator"));
+    }
     if status.role == "ACTIVE" {
         return Ok(Finding::ok("takeover", "this machine has the identity; ask the other whether it could take over"));
     }
@@ -188,6 +205,17 @@ mod tests {
         let machine = |has_multicast_route| PresenceRecord { has_multicast_route, ..PresenceRecord::default() };
         let warns = |other| compare_routes(&machine(Some(true)), &machine(other)).is_some();
         assert_eq!([Some(false), Some(true), None].map(warns), [true, false, false]);
+    }
+
+    #[test]
+    fn two_machines_of_one_name_get_a_warning() {
+        let machine = |host: &str, ms| PresenceRecord {
+            host: host.into(),
+            started_at: tandem_types::UnixMillis(ms),
+            ..Default::default()
+        };
+        let warns = |(host, ms)| compare_names(&machine("a", 1), &machine(host, ms)).is_some();
+        assert_eq!([("a", 2), ("b", 2), ("a", 1)].map(warns), [true, false, false]);
     }
 
     #[test]

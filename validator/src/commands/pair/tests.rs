@@ -273,6 +273,7 @@ fn six_piped_answers_give_a_pair_that_keeps_a_handover() {
     for flags in fixture.flags() {
         assert_eq!((flags.failback, flags.on_identity_loss), (Failback::Sticky, OnLoss::Standby));
         assert_eq!(flags.on_restart, Some(OnRestart::Resume));
+        assert_eq!(flags.failover_after_exit, Some(60));
         assert_eq!((flags.failover, flags.limit_ledger_size), (FailoverMode::Off, Some(200_000_000)));
     }
     assert!(!fixture.path("pair/primary/wait-for-migration").exists());

@@ -8,6 +8,7 @@ use {
         os::unix::process::CommandExt,
         path::Path,
         process::{Child, Command, Stdio},
+        time::Instant,
     },
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, Slots, Store},
@@ -23,6 +24,13 @@ fn a_standby_whose_disk_hangs_is_red_within_ten_seconds_needs_root() -> Result<(
     wait_for_standby_check(&mut cluster, Level::Fine, Slots(150))?;
     disk.advance("frozen");
     wait_for_standby_check(&mut cluster, Level::Bad, Slots(50))?;
+    cluster.within(Slots(50), "the standby itself is red, and does not serve", |cluster| {
+        let status = cluster.status(SECONDARY)?;
+        Ok((status.health.level == Level::Bad && !status.caught_up && !status.is_serving).then_some(()))
+    })?;
+    let report = cluster.text(PRIMARY, "failover status")?;
+    println!("{report}{}", cluster.status(SECONDARY)?.health.headline().text);
+    assert_eq!(report.matches("(caught up").count(), 1);
     disk.advance("thawed");
     wait_for_standby_check(&mut cluster, Level::Fine, Slots(150))?;
     cluster.stop(SECONDARY)?;
@@ -31,12 +39,12 @@ fn a_standby_whose_disk_hangs_is_red_within_ten_seconds_needs_root() -> Result<(
 }
 
 fn wait_for_standby_check(cluster: &mut Cluster, level: Level, limit: Slots) -> Result<(), Failure> {
-    let mut last = None;
+    let (mut last, started) = (None, Instant::now());
     let reached = cluster.within(limit, &format!("the owner's standby check is {level:?}"), |cluster| {
         last = cluster.status(PRIMARY)?.health.checks.into_iter().find(|check| check.name == "standby");
         Ok(last.as_ref().filter(|check| check.level == level).map(drop))
     });
-    println!("{last:?}");
+    println!("after {:?}: {last:?}", started.elapsed());
     reached
 }
 

@@ -8,7 +8,7 @@ use {
         time::{Duration, Instant},
     },
     tandem_env::exit::{Failure, Status},
-    tandem_lab::harness::{Cluster, LIMIT, Slots, active},
+    tandem_lab::harness::{Cluster, LIMIT, Signal, Slots, active},
 };
 
 #[test]
@@ -16,7 +16,7 @@ fn after_an_exit_the_owner_resumes_or_is_replaced_in_time() -> Result<(), Failur
     let mut cluster = start(automatic(voter_and_pair()).prepare()?)?;
     move_to(&mut cluster, SECONDARY)?;
     cluster.wait(PRIMARY, "stood by", |status| status.role == "STANDBY")?;
-    stay_silent(&mut cluster, &[PRIMARY], Slots(20), exit_secondary)?;
+    stay_silent(&mut cluster, &[PRIMARY], Slots(20), |cluster| exit_and_print(cluster, SECONDARY, "note:"))?;
 
     // From their next starts on, one machine has the limit as a flag and the other in its file.
     let file = cluster.dir.join("primary.toml");
@@ -32,9 +32,14 @@ fn after_an_exit_the_owner_resumes_or_is_replaced_in_time() -> Result<(), Failur
     })?;
 
     let asked_at = Instant::now();
-    cluster.text(SECONDARY, "exit --force")?;
+    exit_and_print(&mut cluster, SECONDARY, "--failover-after-exit takes over")?;
     wait_for_owner(&mut cluster, PRIMARY, Slots(40))?;
+    println!("the standby took over after {:?}", asked_at.elapsed());
     assert!(asked_at.elapsed() >= Duration::from_secs(3), "it waited only for {:?}", asked_at.elapsed());
+
+    cluster.etcd().signal(0, Signal::STOP);
+    exit_and_print(&mut cluster, PRIMARY, "etcd has not recorded the exit")?;
+    cluster.etcd().signal(0, Signal::CONT);
     cluster.finish()
 }
 
@@ -48,6 +53,7 @@ fn an_owner_that_had_no_voter_key_tries_again() -> Result<(), Failure> {
         cluster.wait_for_finalized(cluster.reference().tip()? + 12)?;
         cluster.text(PRIMARY, "authorized-voter add @validator-keypair.json")?;
         wait_for_owner(cluster, PRIMARY, Slots(75))?;
+        println!("the owner was back after {:?}", failed_at.elapsed());
         assert!(failed_at.elapsed() >= Duration::from_secs(8), "it waited only for {:?}", failed_at.elapsed());
         wait_for_votes(cluster, PRIMARY)
     })?;
@@ -74,7 +80,8 @@ fn a_sticky_primary_leaves_the_identity_to_a_machine_of_the_same_name_needs_root
     cluster.finish()
 }
 
-fn exit_secondary(cluster: &mut Cluster) -> Result<(), Failure> {
-    cluster.text(SECONDARY, "exit --force")?;
-    cluster.gone(SECONDARY, &[Status::Done], LIMIT)
+fn exit_and_print(cluster: &mut Cluster, machine: &str, phrase: &str) -> Result<(), Failure> {
+    let output = cluster.run(machine, "exit --force")?;
+    assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains(phrase), "{output:?}");
+    cluster.gone(machine, &[Status::Done], LIMIT)
 }

@@ -3,7 +3,7 @@
 use {
     super::{FAR, automatic, start, wait_for_owner, wait_for_votes},
     crate::{BOTH, PRIMARY, SECONDARY, VOTE_PORT, VOTER_A, VOTER_B, problem, two_voters_and_pair},
-    std::time::Duration,
+    std::time::{Duration, Instant},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, Hosts, Slots, active, network::Line},
     tandem_status::problem::ProblemKind,
@@ -43,7 +43,8 @@ fn drop_votes_to_one_leader(round_trip: Duration) -> Result<(), Failure> {
     let owner =
         cluster.until("a machine votes", |it| Ok(BOTH.iter().flat_map(|name| it.status(*name)).find(active)))?;
     let changes = owner.term.unwrap() - term;
-    assert!(changes <= 1, "the owner has changed {changes} times");
+    println!("the owner has changed {changes} times");
+    assert!(changes <= 1);
     for machine in BOTH {
         assert_eq!(problem(&cluster.status(machine)?, ProblemKind::VotesNotLanding), None, "{machine} is blamed");
     }
@@ -59,7 +60,9 @@ fn drop_a_third_of_the_owners_packets(round_trip: Duration) -> Result<(), Failur
     for voter in [VOTER_A, VOTER_B] {
         set_lines(&cluster, PRIMARY, cluster.index(voter), Line { loss: 0.35, ..Line::default() })?;
     }
+    let started = Instant::now();
     let replaced = wait_for_owner(&mut cluster, SECONDARY, Slots(100));
+    println!("waited {:?} for the standby to take over", started.elapsed());
     check_that_rewards_were_lost(&cluster, first)?;
     replaced?;
     wait_for_votes(&mut cluster, SECONDARY)?;

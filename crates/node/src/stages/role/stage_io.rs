@@ -59,7 +59,9 @@ pub struct StageIo {
     pub(super) background: Option<BackgroundRequests>,
     pub stopwatch: Stopwatch,
     pub replies: BTreeMap<RequestId, Reply>,
-    pub exits: Vec<oneshot::Sender<()>>,
+    pub exits: Vec<oneshot::Sender<bool>>,
+    /// Whether this node was asked to exit while it voted, and the vote store has not recorded its release.
+    pub is_release_unrecorded: bool,
     /// The role driver's replies and role changes, queued until it returns so that the status is updated before them.
     pub outputs: Vec<DriverOutput>,
     /// The latest evidence of another process that uses our identity, and when it was seen.
@@ -122,6 +124,7 @@ impl StageIo {
             stopwatch: Stopwatch::default(),
             replies: BTreeMap::new(),
             exits: Vec::new(),
+            is_release_unrecorded: false,
             outputs: Vec::new(),
             twin: None,
             last_handover: None,
@@ -133,7 +136,7 @@ impl StageIo {
     pub fn request_end(&mut self, status: ExitStatus, reason: &str) {
         for exit in self.exits.drain(..) {
             // The client may have gone.
-            let _ = exit.send(());
+            let _ = exit.send(!self.is_release_unrecorded);
         }
         self.exit.request(Failure::new(status, reason));
     }

@@ -5,12 +5,9 @@ use {
         RoleStage,
         stage_io::{DriverOutput, Reply},
     },
-    std::{
-        sync::{Arc, atomic::Ordering::Relaxed},
-        time::Duration,
-    },
+    std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_admin::AdminError,
-    tandem_env::{exit::Failure, unix_nanos},
+    tandem_env::{exit::Failure, unix_nanos, wall_clock},
     tandem_producer::block_source::Service,
     tandem_role::event::{HandoverReport, RefusalKind, RoleRefusal, RoleState, Transition},
     tandem_status::{FailoverStatus, NodeStatus, StepDownReport, TwinReport},
@@ -64,6 +61,8 @@ impl RoleStage {
             feature_settings: Some(node_state.chain.load().processed.forks().feature_settings().describe()),
             pair_link: node_state.metrics.health_inputs.link.load().as_deref().cloned(),
             is_serving: false,
+            published_unix_ms: Some(wall_clock().0),
+            stale: None,
         };
         // `validator reload` can change the endpoints.
         if let Some(etcd) = node.etcd.as_ref().filter(|etcd| !etcd.members.is_empty()) {
@@ -71,7 +70,7 @@ impl RoleStage {
             node.store = format!("etcd {}", endpoints.join(","));
         }
         self.add_health(now, &mut node);
-        self.io.shared.node_state.status.store(Arc::new(node));
+        self.io.shared.node_state.status.publish(node);
     }
 
     fn twin_report(&self, now: MonoTime) -> Option<TwinReport> {

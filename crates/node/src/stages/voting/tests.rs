@@ -88,14 +88,14 @@ impl Case {
         case.store(StoreCommand::Read { read: ReadId(1) });
         let RoleEvent::StoreRead { facts, .. } = case.role_event() else { panic!("the store was read") };
         assert_eq!(facts.owner, None);
-        case.store(StoreCommand::Claim {
+        let claim = tandem_role::event::ClaimOrder {
             options: Default::default(),
             owner_revision: facts.owner_revision,
             term_seen: Term(0),
             previous_host: None,
             reason: "test".into(),
-            slot: 0,
-        });
+        };
+        case.store(StoreCommand::Claim { claim, slot: 0 });
         let Some(RoleInput::Claimed(claim)) = case.role.pop() else { panic!("claimed") };
         let permit = case.world.keyring.unlock(claim.term);
         case.store(StoreCommand::Resume { permit });

@@ -76,6 +76,7 @@ fn keyring(configured: role_config::ConfiguredRole, tower_storage: TowerStorage)
             host: "machine:ledger".into(),
             failback: Failback::Preferred,
             on_restart: OnRestart::ByRole,
+            exit_timeout: None,
             on_identity_loss: OnLoss::Exit,
             on_store_loss: OnLoss::Exit,
             require_tower: false,

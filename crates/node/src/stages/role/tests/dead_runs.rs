@@ -13,7 +13,9 @@ use {
     tandem_coordination::facts::StoreFacts,
     tandem_failover::inputs::{StoreCommand, VotingInput},
     tandem_fence::records::{Nonce, OwnerRecord, Preference},
-    tandem_role::{Config, ConfiguredRole, Failback, OnLoss, OnRestart, config::CHAIN_TOWER_HOLD_SLOTS},
+    tandem_role::{
+        Config, ConfiguredRole, Failback, OnLoss, OnRestart, config::CHAIN_TOWER_HOLD_SLOTS, event::ClaimOrder,
+    },
     tandem_types::{InstanceId, Signer, Term, UnixMillis},
 };
 
@@ -46,6 +48,8 @@ fn config() -> Config {
         host: HOST.to_owned(),
         failback: Failback::Preferred,
         on_restart: OnRestart::ByRole,
+        exit_timeout: None,
+        is_self_restart: false,
         on_identity_loss: OnLoss::Exit,
         on_store_loss: OnLoss::Exit,
         require_tower: false,
@@ -128,20 +132,27 @@ fn approach(owner: InstanceId) -> Vec<StoreCommand> {
 #[test]
 fn a_run_of_this_ledger_that_has_ended_is_not_asked_to_let_go() {
     let sent = approach(InstanceId([1; 16]));
-    assert!(matches!(sent[..], [StoreCommand::Claim { owner_revision: 70, term_seen: Term(4), .. }]));
+    assert!(matches!(
+        sent[..],
+        [StoreCommand::Claim { claim: ClaimOrder { owner_revision: 70, term_seen: Term(4), .. }, .. }]
+    ));
 }
 
 #[test]
 fn any_other_run_on_this_host_is_asked() {
     let sent = approach(InstanceId([9; 16]));
-    assert!(matches!(sent[..], [StoreCommand::WriteIntent { owner_revision: 70, term_seen: Term(4), .. }]));
+    assert!(matches!(
+        sent[..],
+        [StoreCommand::WriteIntent { claim: ClaimOrder { owner_revision: 70, term_seen: Term(4), .. }, .. }]
+    ));
 }
 
 #[test]
 fn a_report_tells_the_slots_missed_also_where_nobody_asked_for_it() {
     let mut stopwatch = Stopwatch::default();
     stopwatch.mark("intent");
-    let report = tandem_role::HandoverReport {
+    let report = tandem_role::event::HandoverReport {
+        other_owner: None,
         role: tandem_role::RoleState::Active,
         term: Term(5),
         last_vote_slot: Some(99),

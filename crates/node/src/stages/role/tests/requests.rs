@@ -58,6 +58,8 @@ fn config(role: ConfiguredRole, on_loss: OnLoss) -> Config {
         host: "machine 1".into(),
         failback: Failback::Preferred,
         on_restart: OnRestart::ByRole,
+        exit_timeout: None,
+        is_self_restart: false,
         on_identity_loss: on_loss,
         on_store_loss: on_loss,
         require_tower: false,

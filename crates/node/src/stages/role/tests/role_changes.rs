@@ -38,6 +38,8 @@ impl Bench {
             host: "beta".into(),
             failback: Failback::Preferred,
             on_restart: OnRestart::ByRole,
+            exit_timeout: None,
+            is_self_restart: false,
             on_identity_loss: OnLoss::Standby,
             on_store_loss: OnLoss::Standby,
             require_tower: false,
@@ -101,7 +103,7 @@ impl Bench {
 
     fn status(&mut self, role: &str) -> tandem_status::NodeStatus {
         self.stage.publish_status(self.world.shared.clock.now());
-        let status = (**self.world.shared.node_state.status.load()).clone();
+        let status = (*self.world.shared.node_state.status.load()).clone();
         assert_eq!(status.role, role);
         status
     }

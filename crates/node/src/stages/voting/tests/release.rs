@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn nothing_is_recorded_after_a_release() {
     let mut case = Case::active();
-    case.store(StoreCommand::Release { reason: "test".into() });
+    case.store(StoreCommand::Release { cause: tandem_fence::records::ReleaseCause::Operator, reason: "test".into() });
     assert!(matches!(case.role_event(), RoleEvent::Released));
     assert!(case.kv.owner().expect("an owner record").released);
     case.decide(1);

@@ -104,7 +104,7 @@ fn a_shutdown_gives_the_identity_back_before_it_ends() {
             assert!(!case.unlocked());
             assert_eq!(reason.status, Status::Done);
             assert_eq!(case.outputs, ["end the block", "drop the block", "do not vote"]);
-            assert_eq!(asked.try_recv(), Ok(()));
+            assert_eq!(asked.try_recv(), Ok(true));
             return;
         }
         assert!(!(released && case.unlocked()), "locked first");
@@ -123,7 +123,7 @@ fn a_standby_ends_at_once_when_asked() {
     case.deliver(RoleInput::Request(RoleRequest::Exit { reply }));
     case.pass(0);
     assert_eq!(case.ended().expect("it ends").status, Status::Done);
-    assert_eq!(asked.try_recv(), Ok(()));
+    assert_eq!(asked.try_recv(), Ok(true));
     let mut late = case.ask(leader(), false);
     case.pass(0);
     assert!(late.try_recv().expect("answered").expect_err("too late").reason.contains("stopping"));
