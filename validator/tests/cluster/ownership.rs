@@ -16,7 +16,11 @@ use {
 
 /// The round trip to a distant etcd.
 const FAR: Duration = Duration::from_millis(80);
-const SILENCE: &str = "set-identity @unstaked.json";
+
+/// Returns the command that silences `machine`. Two machines cannot share an unstaked key.
+fn silence_command(machine: &str) -> String {
+    format!("set-identity @unstaked-{machine}.json")
+}
 
 fn automatic(spec: ClusterSpec) -> ClusterSpec {
     spec.pair_flags(PAIR_FLAGS).pair_flags("--failover auto")
@@ -24,7 +28,9 @@ fn automatic(spec: ClusterSpec) -> ClusterSpec {
 
 /// Starts a cluster, and waits until the primary's votes count and the secondary stands by.
 fn start(mut cluster: Cluster) -> Result<Cluster, Failure> {
-    cluster.keypair("unstaked")?;
+    for machine in [PRIMARY, SECONDARY] {
+        cluster.keypair(&format!("unstaked-{machine}"))?;
+    }
     cluster.start_all()?;
     wait_for_votes(&mut cluster, PRIMARY)?;
     cluster.wait(SECONDARY, "caught up", standing_by)?;

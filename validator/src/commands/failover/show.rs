@@ -20,8 +20,9 @@ use {
 pub fn status(ledger: &Path, args: &StatusArgs) -> Result<(), Failure> {
     let (node, store) = match source(ledger, &args.target)? {
         Source::Node(mut client) => {
-            let node: NodeStatus = client.call("tandemStatus", json!([]))?;
-            (Some(node), client.call::<StoreReport>("tandemFailoverStore", json!([])))
+            // The store can take seconds to answer, so the node's status is read last.
+            let store = client.call::<StoreReport>("tandemFailoverStore", json!([]));
+            (Some(client.call::<NodeStatus>("tandemStatus", json!([]))?), store)
         }
         Source::Store(inspector) => (None, inspector.view()),
     };

@@ -1,7 +1,7 @@
 //! Tests that `set-identity` to an unstaked key succeeds only if the vote store has the silence, which then lasts.
 
 use {
-    super::{FAR, SILENCE, automatic, move_to, restart, start, stay_silent, wait_for_votes},
+    super::{FAR, automatic, move_to, restart, silence_command, start, stay_silent, wait_for_votes},
     crate::{BOTH, PRIMARY, SECONDARY, voter_and_pair},
     std::{fs, path::PathBuf, thread, time::Duration},
     tandem_env::exit::Failure,
@@ -66,7 +66,7 @@ fn ask_for_silence(store: Store) -> Result<(), Failure> {
 }
 
 fn is_refused_and_never_resumes(cluster: &mut Cluster, machine: &str) -> Result<(), Failure> {
-    cluster.fails(machine, SILENCE, 8, &["may vote again"])?;
+    cluster.fails(machine, &silence_command(machine), 8, &["may vote again"])?;
     assert!(!agave_file(cluster, machine).exists());
     stay_silent(cluster, &[machine], Slots(16), |cluster| {
         signal_etcd(cluster, Signal::CONT);
@@ -76,7 +76,7 @@ fn is_refused_and_never_resumes(cluster: &mut Cluster, machine: &str) -> Result<
 
 fn a_standby_only_warns(cluster: &mut Cluster) -> Result<(), Failure> {
     let term = cluster.status(PRIMARY)?.term;
-    let output = cluster.run(SECONDARY, SILENCE)?;
+    let output = cluster.run(SECONDARY, &silence_command(SECONDARY))?;
     let warning = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{output:?}");
     assert!(warning.contains("votes for the identity") && warning.contains(PRIMARY), "{warning}");
@@ -86,7 +86,7 @@ fn a_standby_only_warns(cluster: &mut Cluster) -> Result<(), Failure> {
 }
 
 fn an_import_and_a_restart_keep_the_silence(cluster: &mut Cluster) -> Result<(), Failure> {
-    cluster.text(PRIMARY, SILENCE)?;
+    cluster.text(PRIMARY, &silence_command(PRIMARY))?;
     stay_silent(cluster, &BOTH, Slots(12), |cluster| {
         fs::copy(agave_file(cluster, PRIMARY), cluster.dir.join("history.bin")).expect("agave's file is written");
         let (identity, store) = (cluster.pair_identity, cluster.node(PRIMARY).store_flags.join(" "));

@@ -1,7 +1,7 @@
 //! Tests an identity with two standbys, and one whose machines run different versions.
 
 use {
-    super::{SILENCE, automatic, move_to, restart, sent, start, stay_silent, wait_for_votes},
+    super::{automatic, move_to, restart, sent, silence_command, start, stay_silent, wait_for_votes},
     crate::{BOTH, PRIMARY, SECONDARY, problem, voter_and_pair},
     tandem_env::exit::Failure,
     tandem_lab::harness::{Cluster, NodeSpec, PAIR, Slots},
@@ -38,7 +38,7 @@ fn a_mixed_pair_obeys_directives_both_ways_needs_older() -> Result<(), Failure> 
         move_to(&mut cluster, other)?;
         move_to(&mut cluster, owner)?;
         wait_for_votes(&mut cluster, owner)?;
-        cluster.text(owner, SILENCE)?;
+        cluster.text(owner, &silence_command(owner))?;
         stay_silent(&mut cluster, &BOTH, Slots(15), |_| Ok(()))?;
         stay_silent(&mut cluster, &BOTH, Slots(20), |cluster| restart(cluster, other))?;
 

@@ -139,12 +139,8 @@ fn a_run_of_this_ledger_that_has_ended_is_not_asked_to_let_go() {
 }
 
 #[test]
-fn any_other_run_on_this_host_is_asked() {
-    let sent = approach(InstanceId([9; 16]));
-    assert!(matches!(
-        sent[..],
-        [StoreCommand::WriteIntent { claim: ClaimOrder { owner_revision: 70, term_seen: Term(4), .. }, .. }]
-    ));
+fn any_other_run_of_this_name_keeps_the_identity_until_it_is_known_to_be_dead() {
+    assert!(approach(InstanceId([9; 16])).is_empty());
 }
 
 #[test]
