@@ -45,7 +45,6 @@ pub fn check(case: &str) {
         }
         let (event, expected) = line.split_once("=>").unwrap_or((line, ""));
         let effects = harness.step(event.trim());
-        if effects != expected.trim() { println!("DIFF {number}: {} GOT {effects}", line.split_whitespace().collect::<Vec<_>>().join(" ")); continue; } //TEMP
         assert_eq!(effects, expected.trim(), "line {number}: `{line}`\nmachine: {:#?}", harness.machine);
     }
 }
@@ -78,7 +77,18 @@ pub fn run(lines: &[&str]) -> bool {
 }
 
 /// Events that answer everything that the machine can wait for, while the store is down.
-const WIND_DOWN: &[&str] = &["chain tip=9000", "after 30000", "unavailable", "intent-unavailable", "claim-unavailable", "leader-slot-done", "votes-settled", "release-failed", "speaking identity", "speaking standby"];
+const WIND_DOWN: &[&str] = &[
+    "chain tip=9000",
+    "after 30000",
+    "unavailable",
+    "intent-unavailable",
+    "claim-unavailable",
+    "leader-slot-done",
+    "votes-settled",
+    "release-failed",
+    "switched identity",
+    "switched standby",
+];
 
 impl Harness {
     fn step(&mut self, line: &str) -> String {
@@ -135,9 +145,7 @@ impl Harness {
                     return Some(known.accepts(slot).map_or_else(|_| "not accepted".into(), given_up));
                 }
                 if let Some(slot) = words.number("last") {
-                    return Some(
-                        known.check_last_vote(slot).map_or_else(|_| "not believed".into(), |()| "believed".into()),
-                    );
+                    return Some(known.check_last_vote(slot).map_or_else(|_| "refused".into(), |()| "accepted".into()));
                 }
                 let since = known.voted_since.map_or(String::new(), |slot| format!(", voted since {slot}"));
                 Some(format!("seen {seen}, chain {chain}, gossip {gossip}, safe from {safe}{since}"))
@@ -194,7 +202,7 @@ impl Harness {
                 }),
             }),
             "store" => Event::StoreRead { read: self.read, facts: Box::new(words.facts()) },
-            "stale-store" => Event::StoreRead { read: ReadId(0), facts: Box::new(words.facts()) },
+            "stale-store" => Event::StoreRead { read: ReadId(u64::MAX), facts: Box::new(words.facts()) },
             "unavailable" => Event::StoreUnavailable { call: StoreCall::Read(self.read), reason: "refused".into() },
             "intent-unavailable" => Event::StoreUnavailable { call: StoreCall::Intent, reason: "refused".into() },
             "claim-unavailable" => Event::StoreUnavailable { call: StoreCall::Claim, reason: "refused".into() },
@@ -220,7 +228,7 @@ impl Harness {
             "intent-written" => Event::IntentWritten,
             "set-identity" => {
                 self.requests += 1;
-                let key = if words.has("junk") {
+                let key = if words.has("other-key") {
                     other_key()
                 } else if words.has("own-standby") {
                     standby()
@@ -252,14 +260,14 @@ impl Harness {
                 free_from: words.number("free").unwrap_or(0),
             },
             "tower-bad" => Event::TowerQuarantined { reason: "older".into(), safe_from: Some(99) },
-            "speaking" => Event::NodeIdentitySwitched(match words.flags[0] {
+            "switched" => Event::NodeIdentitySwitched(match words.flags[0] {
                 "identity" => NodeIdentity::Active(identity()),
-                "junk" => NodeIdentity::StandbyAs(other_key()),
+                "other-key" => NodeIdentity::StandbyAs(other_key()),
                 _ => NodeIdentity::Standby,
             }),
             "recorded" => Event::Recorded { slot: words.number("slot").expect("a slot") },
-            "vote-out" => Event::VoteReleased,
-            "vote-not-out" => Event::VoteUnreleased { reason: "no key".into() },
+            "vote-sent" => Event::VoteReleased,
+            "vote-unsent" => Event::VoteUnreleased { reason: "no key".into() },
             "fenced" => Event::RecordFenced { by: "term 9 belongs to beta".into() },
             "record-timeout" => Event::RecordTimeout { reason: "5 s".into() },
             "leader-slot-done" => Event::LeaderSlotDone,
