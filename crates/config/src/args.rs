@@ -199,8 +199,8 @@ pub enum Command {
     WaitForRestartWindow(WaitArgs),
     /// Stop a running validator in a restart window; it gives up its identity first
     ///
-    /// A standby with --failover auto and --failover-after-exit takes over unless this validator is back in time. To stop
-    /// all votes, first use `set-identity` with an unstaked key
+    /// A standby with --failover auto and --failover-after-exit takes over unless this validator is back in time.
+    /// To stop all votes, first use `set-identity` with an unstaked key
     Exit(ExitArgs),
     /// Show a running validator's gossip identity and addresses
     ContactInfo(OutputFormat),

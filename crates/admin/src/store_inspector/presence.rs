@@ -25,8 +25,8 @@ impl Default for PresenceFilter {
 }
 
 impl PresenceFilter {
-    /// Returns the result of `read` without stale records. A record whose time is far from ours comes from a hung machine
-    /// or a wrong clock, so the read is repeated until that record has changed or has become stale.
+    /// Returns the result of `read` without stale records. A record whose time is far from ours comes from a hung
+    /// machine or a wrong clock, so the read is repeated until that record has changed or has become stale.
     pub(super) fn read<E>(&self, mut read: impl FnMut() -> Result<PairActivity, E>) -> Result<PairActivity, E> {
         let (mut activity, now) = (self.correct(read()?), wall_clock());
         let is_doubtful =
