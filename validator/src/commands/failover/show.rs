@@ -20,8 +20,9 @@ use {
 pub fn status(ledger: &Path, args: &StatusArgs) -> Result<(), Failure> {
     let (node, store) = match source(ledger, &args.target)? {
         Source::Node(mut client) => {
-            let node: NodeStatus = client.call("tandemStatus", json!([]))?;
-            (Some(node), client.call::<StoreReport>("tandemFailoverStore", json!([])))
+            // The store can take seconds to answer, so the node's status is read last.
+            let store = client.call::<StoreReport>("tandemFailoverStore", json!([]));
+            (Some(client.call::<NodeStatus>("tandemStatus", json!([]))?), store)
         }
         Source::Store(inspector) => (None, inspector.view()),
     };
@@ -108,6 +109,9 @@ fn print_node(node: &NodeStatus) {
         .slots_behind
         .map_or("the cluster's tip is not known yet".to_owned(), |slots| format!("{slots} slots behind"));
     println!("this node  {} as {}, slot {} ({behind})", node.role, node.identity, node.tip);
+    if let Some(cause) = &node.stale {
+        println!("           STALE: {cause}");
+    }
     for machine in &node.absent_machines {
         println!("           DOWN since {}: {}", date(UnixMillis(machine.since_unix_ms)), machine.host);
     }
