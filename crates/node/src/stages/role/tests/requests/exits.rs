@@ -9,8 +9,7 @@ fn who_waits_is_answered_before_the_node_ends() {
     let (reply, mut answer) = oneshot::channel();
     let request = case.stage.driver.next_request();
     case.stage.io.replies.insert(request, reply);
-    let refused =
-        RoleRefusal { kind: RefusalKind::TakenMeanwhile, reason: "too late".into(), remedy: "ask again".into() };
+    let refused = RoleRefusal { kind: RefusalKind::TakenMeanwhile, reason: "too late".into(), remedy: "ask again" };
     case.stage.io.answer(request, Err(refused));
     case.stage.io.end(ExitStatus::Fenced, "taken".into());
     assert!(case.ended().is_none(), "the answer is still to go out");
