@@ -79,6 +79,8 @@ pub struct NodeState {
     pub lacks_rules: AtomicBool,
     /// Whether the node is stopping only to restart from a newer snapshot; written by the role stage.
     pub is_restarting: AtomicBool,
+    /// Whether that restart comes before the node has decided if its start claims the identity.
+    pub is_start_pending: AtomicBool,
 }
 
 /// The values from which a node's state starts.
@@ -137,6 +139,7 @@ impl NodeState {
             standing: Default::default(),
             lacks_rules: Default::default(),
             is_restarting: Default::default(),
+            is_start_pending: Default::default(),
         }
     }
 

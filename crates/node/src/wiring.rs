@@ -86,7 +86,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     process.runtime.shutdown_timeout(Duration::from_millis(500));
     match reason.status {
         Status::Done if node_state.is_restarting.load(Relaxed) && !signals::is_asked_to_end() => {
-            Err(stranded::restart())
+            Err(stranded::restart(node_state.is_start_pending.load(Relaxed)))
         }
         Status::Done => Ok(()),
         _failed => Err(reason),

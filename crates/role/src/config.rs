@@ -52,7 +52,7 @@ pub struct Config {
     pub on_restart: OnRestart,
     pub on_identity_loss: OnLoss,
     pub on_store_loss: OnLoss,
-    /// Whether this process has restarted itself, so that its start is no operator's request.
+    /// Whether this process has restarted itself after its last start was settled, so that nobody asks for a claim.
     pub is_self_restart: bool,
     /// Whether a claim is refused while the store has no votes.
     pub require_tower: bool,

@@ -114,8 +114,7 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
     };
     let Situation { config, owner, release, is_starting, observed, .. } = *situation;
     let Some(directives) = situation.directives else { return Decision::Wait(Wait::Unreadable) };
-    let is_asked =
-        is_starting && config.role == ConfiguredRole::Primary && (!config.is_self_restart || owner == Owner::Nobody);
+    let is_asked = is_starting && config.role == ConfiguredRole::Primary && !config.is_self_restart;
     let resumes = config.on_restart == OnRestart::Resume;
     match (owner, release) {
         _ if directives.silence.is_some() && (resumes || !is_asked) => Decision::Wait(Wait::Silenced),

@@ -219,7 +219,7 @@ pub struct Observations {
     pub went_back: bool,
     pub claimed: Option<tandem_types::Term>,
     pub prepared: bool,
-    /// Whether an operator has given this process an unstaked key since its last claim.
+    /// Whether an operator has given this process an unstaked key since its last claim or successful command.
     pub is_silenced: bool,
 }
 

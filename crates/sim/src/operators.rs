@@ -92,6 +92,7 @@ impl World {
             self.oracle.violate("one answer", format!("node {node} answered {request:?} twice, or unasked"));
             return;
         }
+        process.seen.is_silenced &= outcome.is_err();
         match outcome {
             Ok(report) if report.role == RoleState::Active => {
                 let no_tower = process.role.claim().is_none_or(|claim| !claim.facts().has_record);

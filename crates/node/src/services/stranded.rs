@@ -56,7 +56,8 @@ impl Watch {
         (configured, role): (ConfiguredRole, BlockingSender<RoleInput>),
     ) -> Self {
         // If a snapshot did not help, as with a closed repair port, the node must not download one after another.
-        let search_at = Instant::now() + if has_restarted() { PAUSE_AFTER_RESTART } else { Duration::ZERO };
+        let has_restarted = env::var_os(RESTARTED).is_some();
+        let search_at = Instant::now() + if has_restarted { PAUSE_AFTER_RESTART } else { Duration::ZERO };
         let (node_state, lag) = (Arc::downgrade(node_state), LagWatch::new(config.fetch.local_age_max));
         Self { config, store, node_state, role, configured, lag, search_at, ask_at: Instant::now() }
     }
@@ -206,20 +207,23 @@ impl Observer for NullObserver {
     fn full_archive_ended(&self) {}
 }
 
-/// Returns whether this process was started by [`restart`], and not by an operator or a supervisor.
-pub fn has_restarted() -> bool {
-    env::var_os(RESTARTED).is_some()
+/// Returns whether this process was started by [`restart`], and has no operator's start to complete.
+pub fn is_unasked_restart() -> bool {
+    env::var_os(RESTARTED).is_some_and(|value| value != START_PENDING)
 }
 
 /// Replaces this process by a new start with the same command line. It returns only if that fails.
-pub fn restart() -> Failure {
+pub fn restart(is_start_pending: bool) -> Failure {
     logging::flush();
     let mut words = env::args_os();
     // Linux marks the path of a program that an upgrade has replaced.
     let program = env::current_exe().unwrap_or_default();
     let program = program.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map_or(&*program, Path::new);
     let mut command = Command::new(program);
-    command.arg0(words.next().unwrap_or_default()).args(words).env(RESTARTED, "1");
+    command
+        .arg0(words.next().unwrap_or_default())
+        .args(words)
+        .env(RESTARTED, if is_start_pending { START_PENDING } else { "1" });
     // SAFETY: changing the signal mask is safe between fork and exec, and there is no fork here. `exec` clears the
     // mask, and a SIGHUP of logrotate must not end the process before `main` has set it again.
     unsafe {
@@ -233,6 +237,7 @@ pub fn restart() -> Failure {
 }
 
 const RESTARTED: &str = "TANDEM_RESTARTED_FROM_SNAPSHOT";
+const START_PENDING: &str = "start-pending";
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_secs(10);
 const SEARCH_EVERY: Duration = Duration::from_secs(30);

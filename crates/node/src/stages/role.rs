@@ -143,6 +143,7 @@ impl RoleStage {
             RoleInput::SeenElsewhere { alive } => driver.event(now, Event::SeenElsewhere { alive }, io),
             RoleInput::RestartIfStandby if driver.machine().role() != RoleState::Standby => Ok(()),
             RoleInput::RestartIfStandby => {
+                io.shared.node_state.is_start_pending.store(driver.machine().is_start_pending(), Relaxed);
                 io.shared.node_state.is_restarting.store(true, Relaxed);
                 driver.event(now, Event::GiveUp { reason: "starting again from a newer snapshot".into() }, io)
             }

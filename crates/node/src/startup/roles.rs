@@ -83,7 +83,7 @@ pub fn role_config_of(config: &Config, role: Role) -> role_config::Config {
         on_restart: config.roles.on_restart,
         on_identity_loss: config.roles.on_identity_loss,
         on_store_loss: config.roles.on_store_loss,
-        is_self_restart: crate::services::stranded::has_restarted(),
+        is_self_restart: crate::services::stranded::is_unasked_restart(),
         exit_timeout: config.roles.exit_timeout,
         require_tower: config.roles.require_tower,
         adopt_chain_tower: config.roles.adopt_chain_tower || config.roles.is_history_optional,

@@ -15,9 +15,13 @@ pub(super) struct PendingSilence {
 }
 
 impl Machine {
-    /// Returns true for an unstaked key. Any other standby refuses an unknown key, which may be meant as the identity.
+    /// Returns true for an unstaked key. A mere standby refuses all but its own, because it may be meant to take over.
     pub(super) fn is_request_for_silence(&self, request: &SetIdentity) -> bool {
-        let is_other = self.is_last_owner() && Some(request.identity) != self.identity;
+        // With etcd, a primary starts under a random key that no operator has.
+        let is_primary = self.config.role == ConfiguredRole::Primary && !self.config.store_is_exclusive;
+        let is_named = self.identity.is_some_and(|identity| request.candidate.names(&identity));
+        let is_other = (self.is_last_owner() || is_primary && self.is_starting && is_named)
+            && Some(request.identity) != self.identity;
         (is_other || request.identity == self.standby_identity) && !request.candidate.names(&request.identity)
     }
 
@@ -40,8 +44,9 @@ impl Machine {
         self.cancel_takeover_for(ReleaseCause::Silence, overruled);
         self.step_down(self.config.intent_deadline, End::Standby(name), ReleaseCause::Silence, &reason);
         self.follow_vote_account();
-        // Without a vote account there is no store, and nobody can vote.
-        let (asked_at, is_recorded) = (self.now, self.identity.is_none());
+        // Nobody can vote without a vote account, but a node that is behind may not have seen it yet.
+        let is_current = self.is_near_the_tip() || self.chain.candidate.vote_account.is_none();
+        let (asked_at, is_recorded) = (self.now, self.identity.is_none() && is_current);
         self.commands.silence = Some(PendingSilence { key, asked_at, was_owner, is_writing: false, is_recorded });
         (self.store.facts, self.store.poll_at, self.is_starting) = (None, Some(self.now), false);
         self.commands.has_stepped_down |= was_owner;
@@ -66,11 +71,6 @@ impl Machine {
     /// Writes the silence if the latest read allows that. Returns what is left to do.
     fn record_silence(&mut self, silence: PendingSilence) -> Option<PendingSilence> {
         let Some((facts, _)) = self.store.facts.as_ref().filter(|_| !silence.is_writing) else { return Some(silence) };
-        // Once the command has ended, this machine only keeps its own term from going on.
-        let owner = facts.owner.as_ref().map(|owner| self.identify(owner));
-        if self.commands.waiting.is_empty() && matches!(owner, None | Some(Owner::Other(_))) {
-            return None;
-        }
         let mut claim = self.claim_order(facts, None);
         if let Some(owner) = self.other_owner(facts) {
             let (host, seen) = (owner.host.clone(), self.evidence(owner));
@@ -84,6 +84,14 @@ impl Machine {
             }
             let Some(dead) = seen.filter(|seen| seen.is_dead) else { return Some(silence) };
             claim.options.last_heartbeat = Some(dead.last_heartbeat);
+        }
+        // Once the command has failed, this machine only ends its own term, and else waits for a living owner.
+        let is_foreign = facts.owner.as_ref().is_none_or(|owner| matches!(self.identify(owner), Owner::Other(_)));
+        if let Err(reason) = &facts.directives {
+            self.answer(&Err(unrecorded(&format!("that cannot be recorded ({reason})"))));
+            return Some(silence);
+        } else if is_foreign && self.commands.waiting.is_empty() {
+            return Some(silence);
         }
         claim.reason = format!("an operator set the identity to {}", silence.key);
         self.out.push(Effect::WriteSilence(claim));

@@ -48,6 +48,9 @@ impl Machine {
     /// Returns what the policy wants, by the latest read of the store and the monitor's evidence.
     pub fn decide(&self) -> Decision {
         let Some((facts, _)) = &self.store.facts else { return Decision::Wait(Wait::NotRead) };
+        if self.commands.silence.is_some() && facts.directives.is_ok() {
+            return Decision::Wait(Wait::Silenced);
+        }
         let record = facts.owner.as_ref();
         let evidence = record.and_then(|record| self.evidence(record));
         decide(&Situation {
@@ -58,6 +61,11 @@ impl Machine {
             is_starting: self.is_starting,
             observed: Observation { owner: evidence, ..self.observed },
         })
+    }
+
+    /// Returns true if an operator has started this process, and it has not decided yet whether to claim for that.
+    pub fn is_start_pending(&self) -> bool {
+        self.is_starting && !self.config.is_self_restart
     }
 
     /// Returns the monitor's evidence if it is about this owner. It does not watch the owners of other identities.

@@ -184,7 +184,7 @@ fn a_primary_that_restarts_itself_takes_nothing_from_another_machine_and_lifts_n
     let cases = [OnRestart::ByRole, OnRestart::Resume]
         .map(|on_restart| starting(Config { is_self_restart: true, ..config(ConfiguredRole::Primary, on_restart) }));
     for (owner, release, claims) in [
-        (Owner::Nobody, None, [true, true]),
+        (Owner::Nobody, None, [false, false]),
         (Owner::EarlierRun, None, [false, true]),
         (Owner::EarlierRun, Some(Silence), [false, false]),
         (OTHER, Some(Exit), [false, false]),

@@ -162,7 +162,7 @@ impl World {
         let may_take = |node: usize| {
             let (spec, process) = (&self.hosts[node].spec, self.hosts[node].process.as_ref());
             let resumes = match process.filter(|process| process.instance == record.instance) {
-                _ if process.is_some_and(|process| process.seen.is_silenced) => false,
+                _ if process.is_some_and(|process| process.seen.is_silenced) => return false,
                 // A takeover that was refused after its claim is left to the operator.
                 Some(process) => !record.released || self.oracle.active_from(process.instance, record.term) > 0,
                 None => spec.config.on_restart == OnRestart::Resume || spec.config.role == ConfiguredRole::Primary,

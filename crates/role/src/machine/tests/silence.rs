@@ -43,6 +43,8 @@ fn after_a_failed_command_the_machine_only_ends_its_own_term() {
          silence-written term=2",
         "store owner=none",
         "store owner=beta term=2 rev=9
+         observed auto term=2 dead
+         observed auto term=2 heard
          observed auto term=2 dead => promote; claim over term=2 rev=9",
         "set-identity                => read
          store owner=me term=1 rev=5 => claim over term=1 rev=5",
@@ -109,6 +111,29 @@ fn a_standby_records_the_silence_if_nobody_votes() {
     for owner in ["alpha:exit", "alpha:failure", "alpha:silence", "alpha machine=this"] {
         secondary(&format!("set-identity own-standby => read\n store owner={owner} => silence over term=1 rev=0"));
     }
+}
+
+#[test]
+fn a_primary_that_is_still_catching_up_takes_any_unstaked_key_and_does_not_claim() {
+    check(
+        "node primary
+         chain tip=50 behind=50
+         set-identity other-key => gossip-as other-key; read
+         store owner=beta:exit  => silence over term=1 rev=0
+         silence-written term=2 => reply 1 STANDBY term=2 vote=none missed=0
+         chain tip=100",
+    );
+}
+
+#[test]
+fn a_silence_that_cannot_be_recorded_is_refused() {
+    secondary("set-identity own-standby => read\n store owner=alpha:exit unreadable => refuse 1 StoreUnavailable");
+    check(
+        "node secondary
+         chain tip=50 behind=50 no-vote-account
+         set-identity own-standby no-vote-account
+         at 5000 => refuse 1 StoreUnavailable",
+    );
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn the_store_of_another_identity_is_read_only_when_it_is_open() {
 #[test]
 fn a_refused_command_leaves_the_previous_store_open() {
     for (requested, refused) in [
-        ("set-identity other-key", "WrongVoteAccount"),
+        ("set-identity other-key tip-of=another", "WrongVoteAccount"),
         ("set-identity other-key account-of=another no-voter", "NoAuthorizedVoter"),
         ("set-identity account-of=another", "WrongVoteAccount"),
     ] {
