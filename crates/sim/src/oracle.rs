@@ -230,7 +230,10 @@ impl Oracle {
             Err(error) => return self.violate("recorded", format!("unreadable tower: {error:?}")),
             Ok(file) => file,
         };
-        self.written_by("tower", writer);
+        // The claim that records a silence is released already, but inherits a tower like any other.
+        if revision != self.claimed_at || self.term.map(|(_, instance, _)| instance) != writer {
+            self.written_by("tower", writer);
+        }
         let last = &file.tower.last_vote;
         if last.last_slot() < self.tower_last {
             let (from, to) = (self.tower_last, last.last_slot());
