@@ -27,6 +27,8 @@ pub(super) struct Progress {
     idle_for: Time,
     /// When the owner last changed in a calm scenario.
     changed_at: Option<Time>,
+    /// When a request of the machine with the lasting fault last reached etcd. A delayed one can arrive seconds late.
+    victim_heard_at: Time,
 }
 
 impl World {
@@ -42,6 +44,13 @@ impl World {
             run.progress.series = (if self.now - last > GAP_MAX { self.now } else { first }, self.now);
         }
         fault != Some(LastingFault::Firewall)
+    }
+
+    /// Notes that etcd applies a machine's request.
+    pub fn note_request(&mut self, node: usize) {
+        if let (Some(_), Some(run)) = (self.lasting_fault(node), &mut self.overlapping) {
+            run.progress.victim_heard_at = self.now;
+        }
     }
 
     /// Checks that a claim obeys the hold, and that a calm scenario has at most one change of owner in an hour.
@@ -67,7 +76,8 @@ impl World {
         let (first, last) = run.progress.series;
         let is_voting = now - last <= GAP_MAX;
         let is_watched = since >= run.scenario.watched_for
-            && (run.scenario.fault != Some(LastingFault::HungDisk) || since > REPORTED_WITHIN)
+            && (run.scenario.fault != Some(LastingFault::HungDisk)
+                || since.min(self.now - run.progress.victim_heard_at) > REPORTED_WITHIN)
             && self.ignored_by_peers().is_none();
         if is_voting && last - first >= SERIES_MIN && is_watched {
             self.count(if run.progress.idle_for < IDLE_MIN {
@@ -132,7 +142,7 @@ impl World {
                 let what = format!("an owner that misses {percent} % of its rewards is still the owner after 20 s");
                 self.stored_owner().filter(|(owner, _)| *owner == victim).map(|_| ("lost rewards", what))
             }
-            LastingFault::HungDisk if since > REPORTED_WITHIN => {
+            LastingFault::HungDisk if since.min(self.now - run.progress.victim_heard_at) > REPORTED_WITHIN => {
                 let others = self.hosts.iter().filter(|host| host.stopped_until.is_none());
                 let mut running =
                     others.filter_map(|it| it.process.as_ref()).filter(|it| self.now - it.boot > REPORTED_WITHIN);

@@ -79,6 +79,7 @@ impl World {
         }
         self.check_released();
         self.check_silence();
+        self.note_request(node);
         if wrote && self.preempt(node, "committed").is_some() {
             self.count("pauses after commit");
         }
