@@ -30,10 +30,10 @@ impl RewardLosses {
         if leader < self.deaf_percent && self.deaf_percent > 10 { 0 } else { leader }
     }
 
-    /// Notes a vote on a lossy line. It drops votes at random, and also whenever it is two votes short of its rate.
+    /// Notes a vote on a lossy line. It drops votes at random, and also whenever it is one vote short of its rate.
     pub fn note_lossy_vote(&mut self, slot: Slot, percent: u64, rng: &mut Rng) {
         let (sent, lost) = (self.dropped.len() as u64, self.dropped.values().filter(|it| **it).count() as u64);
-        self.dropped.entry(slot).or_insert_with(|| rng.permille(10 * percent) || (lost + 2) * 100 <= sent * percent);
+        self.dropped.entry(slot).or_insert_with(|| rng.permille(10 * percent) || (lost + 1) * 100 <= sent * percent);
     }
 
     /// Returns whether the footer of `slot` lacks a vote that the pair has sent.
