@@ -46,7 +46,7 @@ pub enum ClaimOutcome {
     Claimed(StoreView, Box<OwnedTerm>),
     /// A compared key has changed since it was read.
     Refused(StoreView),
-    /// Nothing was sent, because votes would be lost for this reason.
+    /// The claim was not sent, because the stored tower is unusable or would be overwritten. The text says which.
     Forbidden(String),
 }
 

@@ -65,7 +65,7 @@ pub struct VoteLog {
     gap: usize,
     /// The blocks of about the last ten minutes, and those of them from which a single leader left the vote out.
     usual: (usize, usize),
-    /// For each leader whose latest blocks have no reward, their number and the newest one's slot.
+    /// The leaders whose latest blocks reward no vote of ours, each with the count and the last slot of those blocks.
     omissions: BTreeMap<Pubkey, (usize, Slot)>,
 }
 

@@ -334,7 +334,7 @@ pub fn pace(now: MonoTime) -> Duration {
     Duration::from_nanos(now.0)
 }
 
-/// The time without a new root after which a node is no longer caught up (`catch_up.rs` in `crates/role`).
+/// The time without a new root after which a node is no longer caught up (`catch_up.rs` in `crates/monitor`).
 pub const ROOT_STALE: Time = 15_000_000_000;
 /// How early a leader reserves its slots in the vote store under Tower BFT, as in the node's `stages/producer.rs`.
 const WINDOW: WindowConfig = WindowConfig { claim_lead: Duration::from_millis(150) };

@@ -31,9 +31,9 @@ use {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResetOutcome {
     Rebuilt,
-    /// Nothing was changed, because the record is readable or does not exist.
+    /// The directives record needed no reset, because it is readable or does not exist.
     Readable,
-    /// Nothing was changed, because a newer version has written the record.
+    /// The directives record was not reset, because a newer Tandem version has written it.
     LaterShape,
 }
 
