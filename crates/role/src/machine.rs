@@ -186,6 +186,10 @@ impl Machine {
         self.continue_takeover();
         self.continue_step_down();
         self.stand_by(is_fresh);
+        if self.commands.waiting.is_empty() && !self.commands.queued.is_empty() {
+            std::mem::take(&mut self.commands.queued).into_iter().for_each(|request| self.set_identity(request));
+            self.stand_by(false);
+        }
         self.continue_attempt();
         self.poll_store();
         self.date_quarantine();

@@ -10,6 +10,8 @@ pub(super) struct Commands {
     /// The unanswered requests, and the time at which they fail if a shared store has not answered.
     pub waiting: Vec<RequestId>,
     pub answer_by: Option<MonoTime>,
+    /// The requests for a takeover that wait until the silence before them is answered.
+    pub queued: Vec<SetIdentity>,
     /// Whether an operator has ever made this node give up the identity, so that another store may be in use.
     pub has_stepped_down: bool,
 }
@@ -19,7 +21,10 @@ impl Machine {
         // The request brings a key, so its view of the vote account is newer than the last chain status.
         self.chain.candidate = request.candidate;
         let is_silence = self.is_request_for_silence(&request);
-        if let Some(refusal) = self.refusal_of(&request, is_silence) {
+        let must_queue = self.is_standing_by() && self.commands.takeover.is_none() && !self.commands.waiting.is_empty();
+        if must_queue && !is_silence && self.commands.queued.len() < REPEATS_MAX {
+            return self.commands.queued.push(request);
+        } else if let Some(refusal) = self.refusal_of(&request, is_silence) {
             return self.out.push(Effect::Reply { request: request.request, outcome: Err(refusal) });
         } else if is_silence {
             self.begin_silence(request.identity);

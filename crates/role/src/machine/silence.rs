@@ -39,6 +39,8 @@ impl Machine {
         let first = self.commands.silence.filter(|_| !self.commands.waiting.is_empty());
         let was_owner = first.map_or(was_owner, |first| first.was_owner);
         let name = if key == self.standby_identity { NodeIdentity::Standby } else { NodeIdentity::StandbyAs(key) };
+        let refuse = |SetIdentity { request, .. }| Effect::Reply { request, outcome: Err(overruled.clone()) };
+        self.out.extend(self.commands.queued.drain(..).map(refuse));
         self.fail_attempt(overruled.clone());
         self.answer_takeover(Err(overruled.clone()));
         self.cancel_takeover_for(ReleaseCause::Silence, overruled);

@@ -72,6 +72,23 @@ fn an_owners_command_fails_if_another_machine_has_taken_over_unasked() {
 }
 
 #[test]
+fn a_takeover_waits_for_the_silence_before_it_and_yields_to_one_after_it() {
+    const QUEUED: &str = "record-timeout => lock; abandon-lead; halt-vote; ACTIVE->LOCKED
+         leader-slot-done
+         votes-settled               => gossip-as standby
+         switched standby            => LOCKED->STANDBY
+         set-identity other-key      => gossip-as other-key; read
+         set-identity
+         store owner=me term=1 rev=5 => silence over term=1 rev=5";
+    for then in [
+        "silence-written term=2 => reply 1 STANDBY term=2 vote=none missed=0; read",
+        "set-identity other-key => refuse 2 TakenMeanwhile; read",
+    ] {
+        active_primary("store-loss-standby", &format!("{QUEUED}\n{then}"));
+    }
+}
+
+#[test]
 fn an_owner_that_has_lost_the_store_takes_any_unstaked_key_and_does_not_resume() {
     active_primary(
         "store-loss-standby",
@@ -80,7 +97,6 @@ fn an_owner_that_has_lost_the_store_takes_any_unstaked_key_and_does_not_resume()
          votes-settled               => gossip-as standby
          switched standby            => LOCKED->STANDBY
          set-identity other-key      => gossip-as other-key; read
-         set-identity                => refuse 2 Busy
          store owner=me term=1 rev=5 => silence over term=1 rev=5
          silence-written term=2      => reply 1 STANDBY term=2 vote=none missed=0
          at 5000                     => read

@@ -22,6 +22,8 @@ pub(super) struct Oracle {
     is_silence_stored: bool,
     /// Whether a silence has succeeded, and no operator has asked for the identity since.
     pub is_silenced: bool,
+    /// The newest request for the staked identity.
+    last_takeover: Option<RequestId>,
 }
 
 impl Oracle {
@@ -33,7 +35,9 @@ impl Oracle {
             }
             Event::SetIdentity(request) => {
                 self.is_silence_stored &= !self.unanswered.is_empty();
-                self.is_silenced &= !request.candidate.names(&request.identity);
+                if request.candidate.names(&request.identity) {
+                    (self.is_silenced, self.last_takeover) = (false, Some(request.request));
+                }
                 self.unanswered.insert(request.request);
             }
             Event::Released => self.is_silence_stored |= self.last_cause == Some(ReleaseCause::Silence),
@@ -70,7 +74,7 @@ impl Oracle {
             Effect::Reply { request, outcome } => {
                 assert!(self.unanswered.remove(request), "a request is answered twice");
                 match outcome {
-                    Ok(report) => self.check_success(report, is_shared),
+                    Ok(report) => self.check_success(*request, report, is_shared),
                     Err(refusal) => assert!(!refusal.reason.contains(&u64::MAX.to_string()), "{refusal}"),
                 }
             }
@@ -79,11 +83,11 @@ impl Oracle {
         }
     }
 
-    fn check_success(&mut self, report: &HandoverReport, is_shared: bool) {
+    fn check_success(&mut self, request: RequestId, report: &HandoverReport, is_shared: bool) {
         assert_eq!(report.role == RoleState::Active, self.is_unlocked, "the answer has the wrong role");
         if !self.is_unlocked && report.other_owner.is_none() && is_shared {
             assert!(self.is_silence_stored, "a silence is confirmed before it is stored");
-            self.is_silenced = true;
+            self.is_silenced = self.last_takeover < Some(request);
         }
     }
 }
