@@ -229,7 +229,10 @@ impl Monitor {
                 owner.compared_after = owner.judged_after;
             }
         }
+        // A handover finds the cause sooner than waiting would. A leader that is deaf to both machines lapses once.
+        let may_be_cut_off = self.rewards.has_lapsed() && votes.has_gap_among_few_leaders(owner.judged_after);
         let votes = votes.summary(owner.judged_after);
+        let are_votes_lost = votes.are_lost || may_be_cut_off;
         if votes.mostly_counted() {
             (owner.have_votes_counted, self.failed_terms) = (true, 0);
         }
@@ -251,7 +254,7 @@ impl Monitor {
             if is_new { Condition::VotesWithoutStore } else { Condition::Dead }
         } else if owner.lag.is_some_and(is_behind) {
             Condition::Behind
-        } else if votes.are_lost || stalls_cluster && owner.is_active && now.since(owner.seen_at) >= HOLD_DOWN {
+        } else if are_votes_lost || stalls_cluster && owner.is_active && now.since(owner.seen_at) >= HOLD_DOWN {
             Condition::LosesVotes
         } else if self.rewards.would_do_better(now) {
             Condition::LosesRewards

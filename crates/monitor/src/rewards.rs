@@ -98,6 +98,11 @@ impl RewardComparison {
         exceeds(|tally| tally.lapses, 1.0) || exceeds(|tally| tally.missed, NUM_CONSECUTIVE_LEADER_SLOTS as f64)
     }
 
+    /// Returns whether the latest blocks lack their rewards, although one of their leaders gave them until then.
+    pub(crate) fn has_lapsed(&self) -> bool {
+        self.recent.iter().rev().take_while(|block| block.is_missed).any(|block| block.is_lapse)
+    }
+
     /// Returns when this machine was relieved for a lossy line, if the current owner proves that it was its own fault.
     pub fn blamed_since(&self) -> Option<MonoTime> {
         let own = self.own.as_ref().filter(|own| own.end.lapses >= 4 && own.end.lapses * 10 >= own.end.blocks)?;

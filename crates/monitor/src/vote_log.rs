@@ -139,9 +139,21 @@ impl VoteLog {
         all.len() == 1 || omitting.len() >= windows.min(all.len()) && missing.count() > WINDOW * (windows - 2)
     }
 
+    /// Returns whether votes are missing for long enough to be lost, in a cluster with too few leaders to tell soon
+    /// whose fault that is: the next window of a different leader can be many seconds away.
+    pub(crate) fn has_gap_among_few_leaders(&self, owner_since: Slot) -> bool {
+        let leaders: BTreeSet<_> = self.blocks.iter().map(|block| block.leader).collect();
+        leaders.len() < LEADERS_MIN && self.judge(owner_since).1
+    }
+
     /// Sums up the blocks. The current owner became active at slot `owner_since`, and is not blamed for earlier ones.
     pub fn summary(&self, owner_since: Slot) -> Votes {
-        let Some(newest) = self.newest else { return Votes::default() };
+        self.judge(owner_since).0
+    }
+
+    /// Returns the summary, and whether the latest blocks are a long gap without a vote, whoever has led them.
+    fn judge(&self, owner_since: Slot) -> (Votes, bool) {
+        let Some(newest) = self.newest else { return Default::default() };
         let (gap_max, gap_blocks_min) =
             if newest.is_alpenglow { (ALPENGLOW_GAP_MAX, TWO_LEADERS) } else { (TOWER_GAP_MAX, TOWER_GAP_MAX) };
         let latest = self.blocks.iter().rev();
@@ -152,16 +164,18 @@ impl VoteLog {
         let missing_in = |count| judged.clone().take(count).filter(|block| !block.has_vote);
         let lacks = |least, count| missing_in(count).count() >= least && self.is_owners_fault(missing_in(count));
         let last_counted = judged.clone().find(|block| block.has_vote).map_or(judged_after, |block| block.slot);
-        let is_gap_long = newest.slot.saturating_sub(last_counted) >= gap_max as Slot;
-        Votes {
+        let is_gap_long =
+            newest.slot.saturating_sub(last_counted) >= gap_max as Slot && gap.clone().count() >= gap_blocks_min;
+        let votes = Votes {
             recent: newest.last_vote.filter(|_| is_recent),
             judged: judged.clone().count(),
             missing: missing_in(BLOCKS_KEPT).count(),
             // The later conditions find an owner that lands only a stray vote, or one leader window, now and then.
-            are_lost: is_gap_long && gap.clone().count() >= gap_blocks_min && self.is_owners_fault(gap)
+            are_lost: is_gap_long && self.is_owners_fault(gap)
                 || lacks(2 * gap_max - 3, 2 * gap_max)
                 || lacks(MISSING_FOR_HANDOVER, BLOCKS_KEPT),
-        }
+        };
+        (votes, is_gap_long)
     }
 }
 

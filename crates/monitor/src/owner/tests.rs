@@ -1,5 +1,7 @@
 //! Runs the monitor against a model of an owner, a store and a chain with slots of 200 ms, in steps of 10 ms.
 
+mod few_leaders;
+
 use {
     super::*,
     crate::{chain::LeaderSchedule, vote_log::BlockSample},
