@@ -1,7 +1,10 @@
 //! Defines the vote store's errors, with messages that an operator can act on.
 
 use {
-    crate::store::StoreSnapshot, tandem_coordination::facts::SEALED, tandem_fence::kv::KvError, tandem_types::Pubkey,
+    crate::store::StoreSnapshot,
+    tandem_coordination::{facts::SEALED, fallback::WITH_AGAVE},
+    tandem_fence::kv::KvError,
+    tandem_types::Pubkey,
     thiserror::Error,
 };
 
@@ -42,6 +45,8 @@ pub enum ClaimError {
     TowerMissing { identity: Pubkey },
     #[error("{}", SEALED)]
     Sealed,
+    #[error("{}", WITH_AGAVE)]
+    WithAgave,
     /// The directives record is damaged or of a later version. The reason names the cure.
     #[error("{reason}")]
     DirectivesUnreadable { reason: String },

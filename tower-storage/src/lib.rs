@@ -24,8 +24,8 @@ pub use {
     memory::MemoryKv,
     retry_clock::SystemRetryClock,
     store::{
-        ChainFork, Claim, ClaimRequest, Comparison, HeartbeatError, HeartbeatStatus, HeartbeatWriter, IMPORT_HOST,
-        Record, RescueError, ResetOutcome, StoreSnapshot, StoredChain, StoredHistory, VoteFile, VoteStore,
+        AgaveVotes, ChainFork, Claim, ClaimRequest, Comparison, HeartbeatError, HeartbeatStatus, HeartbeatWriter,
+        IMPORT_HOST, Record, RescueError, ResetOutcome, StoreSnapshot, StoredChain, StoredHistory, VoteFile, VoteStore,
         VoteStoreConfig, announce, chain_flags, copy_for_rescue, read_activity,
     },
     tower_relation::{Contradiction, TowerRelation, relation},

@@ -8,6 +8,7 @@ mod account_tests;
 mod batch_tests;
 mod claim;
 mod directives;
+mod fallback;
 mod forks;
 mod hints;
 #[cfg(test)]
@@ -33,6 +34,7 @@ mod votes;
 pub use {
     claim::{Claim, ClaimRequest},
     directives::ResetOutcome,
+    fallback::AgaveVotes,
     forks::{ChainFork, IMPORT_HOST, StoredChain, chain_flags},
     hints::{HeartbeatError, HeartbeatStatus, HeartbeatWriter, announce, read_activity},
     merge::{Comparison, VoteFile},

@@ -3,6 +3,7 @@
 use {
     crate::{
         directives::{Directives, StoredDirectives},
+        fallback::FallbackStatus,
         hints::{HeartbeatRecord, PresenceRecord},
         legacy,
     },
@@ -23,6 +24,8 @@ pub struct PairActivity {
     /// The operator's directives, or why they are unreadable. Keys without the vote account show only the old forms.
     pub directives: Result<Directives, String>,
     pub machines: Vec<PresenceRecord>,
+    /// The last status of `validator fallback`, if the pair has that service.
+    pub fallback: Option<FallbackStatus>,
     /// The status that the identity's owner has published. It is found by instance id, because host names may repeat.
     pub owner_presence: Option<PresenceRecord>,
     pub tower_revision: Revision,
@@ -44,6 +47,7 @@ impl Default for PairActivity {
             beat: None,
             directives: Ok(Directives::default()),
             machines: Vec::new(),
+            fallback: None,
             owner_presence: None,
             tower_revision: 0,
             heartbeat_revision: 0,
@@ -71,7 +75,7 @@ impl ReadActivity {
     pub fn new(keys: &Keys) -> Self {
         let names = StoredDirectives::sources(keys).into_iter().chain([keys.tower(), keys.window(), keys.alive()]);
         let machines = Op::GetPrefix { prefix: keys.machines(), limit: MACHINES_MAX };
-        let txn = Txn::of(names.map(Op::get).chain([machines]).collect());
+        let txn = Txn::of(names.chain(FallbackStatus::keys(keys)).map(Op::get).chain([machines]).collect());
         Self { txn, keys: keys.clone(), heads: Vec::new(), probed_term: None }
     }
 
@@ -87,6 +91,13 @@ impl ReadActivity {
         read.txn.then.extend(heads.iter().cloned().chain([keys.log(term)]).map(Op::get));
         read.txn.then.push(Op::PutLeased { key: keys.machine(instance), value: presence.encode() });
         Self { heads, probed_term: Some(term), ..read }
+    }
+
+    /// Builds the reads of [`Self::new`] for the fallback service. It also writes `status`, as a probe does.
+    pub fn of_fallback(keys: &Keys, status: &FallbackStatus) -> Self {
+        let mut read = Self::new(keys);
+        read.txn.then.extend(status.writes(keys));
+        read
     }
 
     /// Returns the transaction to send.
@@ -117,6 +128,7 @@ impl ReadActivity {
             beat: beat.map(|value| Versioned { value, mod_revision: heartbeat_revision }),
             directives: StoredDirectives::decode(keys, reply).effective(),
             machines: reply.below(&prefix).filter_map(|entry| PresenceRecord::decode(&entry.value).ok()).collect(),
+            fallback: FallbackStatus::read(keys, reply),
             tower_revision,
             heartbeat_revision,
             newest_owner_write: alive.max(owner_revision).max(tower_revision).max(window_revision),

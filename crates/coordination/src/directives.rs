@@ -4,7 +4,7 @@
 //! record supersedes all old forms before it, so it must compare the keys that they were read from.
 
 use {
-    crate::{hints::HoldRecord, legacy},
+    crate::{fallback::FallbackState, hints::HoldRecord, legacy},
     serde::{Deserialize, Serialize},
     std::iter,
     tandem_fence::{
@@ -25,8 +25,10 @@ pub struct Directives {
     pub exit: Option<Command>,
     /// The last `failover hold`, which may be off or expired.
     pub hold: Option<HoldRecord>,
-    /// Whether the votes were exported with `--seal`.
+    /// Whether the votes were exported with `--seal`, or for the fallback.
     pub is_sealed: bool,
+    #[serde(default, skip_serializing_if = "FallbackState::is_empty")]
+    pub fallback: FallbackState,
 }
 
 /// The origin of one directive.
@@ -67,6 +69,11 @@ pub struct ClaimOptions {
 }
 
 impl Directives {
+    /// Returns the directives after an operator's silence, which overrules an earlier request to move to agave.
+    pub fn with_silence(self, command: Command) -> Self {
+        Self { silence: Some(command), fallback: FallbackState { request: None, ..self.fallback }, ..self }
+    }
+
     /// Returns the directives after a claim with this authority, or `None` if they forbid it.
     pub fn after_claim(self, authority: Authority) -> Option<Self> {
         match authority {

@@ -1,7 +1,7 @@
 //! Describes the vote store and agave's vote file to the role machine.
 
 use {
-    crate::{directives::Directives, intent::IntentRecord},
+    crate::{directives::Directives, fallback::WITH_AGAVE, intent::IntentRecord},
     tandem_fence::{kv::Revision, records::OwnerRecord},
     tandem_types::{Slot, Term},
 };
@@ -36,6 +36,16 @@ pub struct StoreFacts {
 }
 
 impl StoreFacts {
+    /// Returns true if the store is sealed for the pair's agave fallback.
+    pub fn is_with_agave(&self) -> bool {
+        self.directives.as_ref().is_ok_and(|directives| directives.fallback.seal.is_some())
+    }
+
+    /// Returns the explanation of the store's seal.
+    pub fn seal_reason(&self) -> &'static str {
+        if self.is_with_agave() { WITH_AGAVE } else { SEALED }
+    }
+
     /// Returns the facts as they will be once a claim has merged the file.
     pub fn after_merge(mut self) -> Self {
         if let FileFacts::Adds { last_vote } = self.file {

@@ -128,6 +128,11 @@ pub struct PresenceRecord {
     /// Whether the machine has a route to a multicast group for shreds, or `None` if it does not check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_multicast_route: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shred_version: Option<u16>,
+    /// The slot at which the machine will exit, because a feature gate begins whose rules it is known to lack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stops_at_slot: Option<Slot>,
 }
 
 /// A machine's health report. It is raw JSON, so that other versions can still parse a `PresenceRecord` containing it.

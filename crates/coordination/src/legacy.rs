@@ -10,6 +10,7 @@ use {
     crate::{
         audit_log::LogRecord,
         directives::{Command, Directives, DirectivesRecord},
+        fallback::FallbackSeal,
         hints::HoldRecord,
         intent::IntentRecord,
     },
@@ -17,7 +18,7 @@ use {
     tandem_fence::{
         keys::Keys,
         kv::{KeyValue, TxnReply, Versioned},
-        records::{AccountRecord, OwnerRecord, Record, ReleaseCause, SEALED_ACCOUNT_SHAPE},
+        records::{AccountRecord, OwnerRecord, Record, ReleaseCause, Seal},
     },
     tandem_types::Term,
 };
@@ -102,7 +103,11 @@ pub(crate) fn merge(record: Option<Versioned<DirectivesRecord>>, keys: &Keys, re
 
     // Every version writes the account's record when it seals or unseals, so that form is never outdated.
     let account = keys.account().and_then(|(_, key)| reply.record::<AccountRecord>(&key).ok()?);
-    directives.is_sealed = account.as_ref().map_or(directives.is_sealed, |it| it.shape == SEALED_ACCOUNT_SHAPE);
+    if let Some(seal) = account.as_ref().map(AccountRecord::seal) {
+        let details = directives.fallback.seal.take().unwrap_or_else(FallbackSeal::unknown);
+        directives.fallback.seal = (seal == Some(Seal::Fallback)).then_some(details);
+        directives.is_sealed = seal.is_some();
+    }
 
     let later_owner = |identity: &Keys| {
         let owner = OwnerRecord::decode(&written_later(identity.owner())?.value).ok()?;
@@ -118,6 +123,7 @@ pub(crate) fn merge(record: Option<Versioned<DirectivesRecord>>, keys: &Keys, re
     if let Some(owner) = owner {
         let command = Command { by: owner.host.clone(), at: owner.claimed_at, id: owner.nonce.0 ^ term.0 };
         let released_for = |cause| (release_cause(&owner) == Some(cause)).then(|| command.clone());
+        directives.fallback.request.take_if(|_| released_for(ReleaseCause::Silence).is_some());
         // A tool's release only repeats the silence that the record has.
         directives.silence = directives.silence.or(released_for(ReleaseCause::Silence));
         directives.exit = directives.exit.or(released_for(ReleaseCause::Exit));

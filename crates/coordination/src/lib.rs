@@ -10,6 +10,7 @@ pub mod activity;
 pub mod audit_log;
 pub mod directives;
 pub mod facts;
+pub mod fallback;
 pub mod hints;
 pub mod intent;
 pub mod legacy;

@@ -16,7 +16,7 @@ use {
         collections::{BTreeMap, BTreeSet},
         sync::Arc,
     },
-    tandem_coordination::facts::SEALED,
+    tandem_coordination::{facts::SEALED, fallback::WITH_AGAVE},
     tandem_env::exit::Failure,
     tandem_fence::records::ReleaseCause,
     tandem_identity::{HeldKey, Keyring},
@@ -242,7 +242,7 @@ impl RoleDriver {
         }
         self.quarantine_cause = cause;
         match self.machine.reported_quarantine() {
-            Some(SEALED) => tracing::warn!("this node does not vote: {SEALED}"),
+            Some(seal @ (SEALED | WITH_AGAVE)) => tracing::warn!("this node does not vote: {seal}"),
             Some(reason) => {
                 io.count(RoleCounter::Quarantines);
                 tracing::error!(

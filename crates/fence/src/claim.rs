@@ -23,7 +23,7 @@ use {
         owned_term::OwnedTerm,
         records::{
             ACCOUNT_SHAPE, AccountRecord, ChainKey, ChainRecord, FORKED_ACCOUNT_SHAPE, OwnerRecord,
-            REPEATED_FORK_ACCOUNT_SHAPE, Record, SEALED_ACCOUNT_SHAPE,
+            REPEATED_FORK_ACCOUNT_SHAPE, Record, Seal,
         },
         view::{LatestTower, StoreView},
     },
@@ -36,8 +36,8 @@ pub struct NewTerm {
     pub owner: OwnerRecord,
     /// The chains to list in the vote account's record, or `None` to keep the list.
     pub chains: Option<Vec<ChainRecord>>,
-    /// Whether the vote account's record is sealed afterwards.
-    pub is_sealed: bool,
+    /// The seal that the vote account's record has afterwards.
+    pub seal: Option<Seal>,
     pub extras: Extras,
 }
 
@@ -113,10 +113,10 @@ fn account_record(view: &StoreView, new: &NewTerm, latest: Option<&LatestTower>)
         None => view.account.clone().map(|account| (account.forks, account.chains)).unwrap_or_default(),
     };
     let is_repeated = (0..chains.len()).any(|index| ChainKey::of(&chains, index).shred_version.is_some());
-    let shape = match forks.len() {
-        _ if new.is_sealed => SEALED_ACCOUNT_SHAPE,
+    let shape = match (new.seal, forks.len()) {
+        (Some(seal), _) => seal as u32,
         _ if is_repeated => REPEATED_FORK_ACCOUNT_SHAPE,
-        0 | 1 => ACCOUNT_SHAPE,
+        (None, 0 | 1) => ACCOUNT_SHAPE,
         _ => FORKED_ACCOUNT_SHAPE,
     };
     let identity = view.keys.identity();

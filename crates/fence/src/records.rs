@@ -1,8 +1,12 @@
 //! Defines the vote store's values. They are JSON, so `etcdctl get` shows them and older versions ignore new fields.
 
 mod chain;
+mod seal;
 
-pub use chain::{ChainKey, ChainRecord};
+pub use {
+    chain::{ChainKey, ChainRecord},
+    seal::Seal,
+};
 
 use {
     crate::{keys::Keys, kv::Op},
@@ -146,9 +150,6 @@ pub const FORKED_ACCOUNT_SHAPE: u32 = 2;
 /// The format version of an [`AccountRecord`] after two cluster restarts at the same hard fork slot. It locks out older
 /// Tandem versions, which would mix up the two vote histories.
 pub const REPEATED_FORK_ACCOUNT_SHAPE: u32 = 3;
-/// The format version of an [`AccountRecord`] whose votes were exported, so that no node may vote from this store. It
-/// is a version and not a flag, because older Tandem versions ignore unknown fields but refuse unknown versions.
-pub const SEALED_ACCOUNT_SHAPE: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -211,9 +212,10 @@ impl Record for AccountRecord {
         let bad = |reason| BadRecord { kind: Self::KIND, reason };
         let record: Self = serde_json::from_slice(bytes).map_err(|error| bad(error.to_string()))?;
         match record.shape {
-            ACCOUNT_SHAPE | FORKED_ACCOUNT_SHAPE | REPEATED_FORK_ACCOUNT_SHAPE | SEALED_ACCOUNT_SHAPE => Ok(record),
+            ACCOUNT_SHAPE | FORKED_ACCOUNT_SHAPE | REPEATED_FORK_ACCOUNT_SHAPE => Ok(record),
+            _ if record.seal().is_some() => Ok(record),
             other => Err(bad(format!(
-                "it has shape {other}, this software knows {SEALED_ACCOUNT_SHAPE}: a newer version has claimed, install that one here too"
+                "it has shape {other}, which this software does not know: a newer version has claimed, install that one here too"
             ))),
         }
     }
@@ -333,7 +335,7 @@ mod tests {
         assert_eq!(AccountRecord::decode(&without.encode()), Ok(without));
         let forked = AccountRecord { shape: FORKED_ACCOUNT_SHAPE, forks: vec![None, Some(77)], ..account() };
         assert_eq!(AccountRecord::decode(&forked.encode()), Ok(forked));
-        let later = text.replace(r#""shape":1"#, r#""shape":5"#);
+        let later = text.replace(r#""shape":1"#, r#""shape":9"#);
         let error = AccountRecord::decode(later.as_bytes()).expect_err("it may say what we cannot know").to_string();
         assert!(error.contains("vote account record") && error.contains("newer version"), "{error}");
         let no_address = text.replace(&account().identity.to_string(), "nobody");

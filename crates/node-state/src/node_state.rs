@@ -77,6 +77,8 @@ pub struct NodeState {
     pub standing: ArcSwapOption<AdmissionReport>,
     /// Whether replay stopped because this release does not support the cluster's features. It changes the exit code.
     pub lacks_rules: AtomicBool,
+    /// The slot at which a feature gate begins whose rules this version is known to lack, or 0.
+    pub stops_at_slot: AtomicU64,
     /// Whether the node is stopping only to restart from a newer snapshot; written by the role stage.
     pub is_restarting: AtomicBool,
     /// Whether that restart comes before the node has decided if its start claims the identity.
@@ -138,6 +140,7 @@ impl NodeState {
             metrics: Default::default(),
             standing: Default::default(),
             lacks_rules: Default::default(),
+            stops_at_slot: Default::default(),
             is_restarting: Default::default(),
             is_start_pending: Default::default(),
         }

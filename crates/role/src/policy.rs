@@ -90,6 +90,7 @@ pub enum Wait {
     NotRead,
     NoOwner,
     Silenced,
+    WithAgave,
     Unreadable,
     Sticky,
     OtherPrimary,
@@ -117,6 +118,7 @@ pub fn decide(situation: &Situation<'_>) -> Decision {
     let is_asked = is_starting && config.role == ConfiguredRole::Primary && !config.is_self_restart;
     let resumes = config.on_restart == OnRestart::Resume;
     match (owner, release) {
+        _ if directives.fallback.seal.is_some() => Decision::Wait(Wait::WithAgave),
         _ if directives.silence.is_some() && (resumes || !is_asked) => Decision::Wait(Wait::Silenced),
         (Owner::ThisProcess(ClaimUnanswered, _), None) => Claim(Reason::ClaimFound),
         (Owner::ThisProcess(StoreLost, _), None) => Claim(Reason::StoreBack),

@@ -283,7 +283,7 @@ fn an_account_record_that_cannot_be_read_or_is_newer_is_left_alone() {
     owner(&kv, 1, A, &[1]).release(UnixMillis(1)).unwrap();
     let name = open(&kv, 1, A).keys.account().unwrap().1;
     let good = kv.memory().entries[&name].0.clone();
-    let newer = String::from_utf8(good.clone()).unwrap().replace(r#""shape":1"#, r#""shape":5"#).into_bytes();
+    let newer = String::from_utf8(good.clone()).unwrap().replace(r#""shape":1"#, r#""shape":9"#).into_bytes();
     for (bad, why) in [(b"junk".to_vec(), "vote account record"), (newer, "newer version")] {
         let put = Op::Put { key: name.clone(), value: bad };
         kv.0.lock().unwrap().memory.apply(&Txn { then: vec![put], ..Txn::default() });

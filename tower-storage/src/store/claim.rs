@@ -14,6 +14,7 @@ use {
         audit_log::LogRecord,
         directives::{ClaimOptions, Command, Directives, StoredDirectives},
         facts::ClaimFacts,
+        fallback::{FallbackSeal, FallbackState},
         legacy,
     },
     tandem_fence::{
@@ -21,7 +22,7 @@ use {
         error::{Fault, RecordError},
         fence::Extras,
         kv::{Compare, Revision},
-        records::{Nonce, OwnerRecord, Preference, ReleaseCause, WindowRecord},
+        records::{Nonce, OwnerRecord, Preference, ReleaseCause, Seal, WindowRecord},
         tower::StoredTower,
         view::StoreView,
         votes::HistoryHead,
@@ -69,13 +70,17 @@ impl Claim {
 
 /// The reason for claiming the identity.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Purpose {
+pub(super) enum Purpose<'a> {
     /// The identity is claimed to vote or to import votes, which is refused after `vote-history export --seal`.
     Use,
     Seal,
     Unseal,
     /// The claim is released from the start, and only fences.
     Silence,
+    /// The claim seals the store for the fallback, or renews that seal in order to merge agave's votes.
+    Fallback(&'a FallbackSeal),
+    /// The claim lifts the fallback's seal, and is released from the start.
+    Return,
 }
 
 impl VoteStore {
@@ -84,7 +89,7 @@ impl VoteStore {
         self.claim_for(&request, Purpose::Use)
     }
 
-    pub(super) fn claim_for(&mut self, request: &ClaimRequest, purpose: Purpose) -> Result<Claim, ClaimError> {
+    pub(super) fn claim_for(&mut self, request: &ClaimRequest, purpose: Purpose<'_>) -> Result<Claim, ClaimError> {
         // This check comes before the claim, so that a refusal does not fence the current owner.
         let is_unused = |found: StoreSnapshot| found.record().is_none() && !found.has_earlier_chain;
         if request.require_tower && is_unused(self.read()?) {
@@ -117,7 +122,7 @@ impl VoteStore {
         &mut self,
         mut basis: StoreView,
         request: &ClaimRequest,
-        purpose: Purpose,
+        purpose: Purpose<'_>,
     ) -> Result<(StoreView, Ownership), ClaimError> {
         (self.ownership, self.handed_over) = (Err("a new claim is being made".into()), None);
         self.client.gave_up_at = None;
@@ -147,29 +152,44 @@ impl VoteStore {
         &mut self,
         basis: &StoreView,
         request: &ClaimRequest,
-        purpose: Purpose,
+        purpose: Purpose<'_>,
     ) -> Result<(NewTerm, LogRecord), ClaimError> {
         let (keys, nonce) = (&basis.keys, self.client.retry_clock.nonce());
         let stored = StoredDirectives::decode(keys, &basis.reply);
         let before = stored.effective().map_err(|reason| ClaimError::DirectivesUnreadable { reason })?;
+        let is_with_agave = before.fallback.seal.is_some();
         let after = match purpose {
+            Purpose::Fallback(_) if before.is_sealed && !is_with_agave => return Err(ClaimError::Sealed),
+            Purpose::Fallback(seal) => {
+                let fallback = FallbackState { request: None, seal: Some(seal.clone()) };
+                Directives { is_sealed: true, fallback, ..before }.after_claim(request.options.authority)
+            }
+            Purpose::Return if !is_with_agave => None,
+            Purpose::Return => Some(Directives { is_sealed: false, fallback: FallbackState::default(), ..before }),
+            _ if is_with_agave => return Err(ClaimError::WithAgave),
             Purpose::Use if before.is_sealed => return Err(ClaimError::Sealed),
             Purpose::Use => before.after_claim(request.options.authority),
             Purpose::Seal | Purpose::Unseal => Some(Directives { is_sealed: purpose == Purpose::Seal, ..before }),
-            Purpose::Silence => Some(Directives { silence: Some(request.command(nonce)), ..before }),
+            Purpose::Silence => Some(before.with_silence(request.command(nonce))),
         };
         let Some(after) = after else { return Err(ClaimError::Refused(Box::new(self.read()?))) };
         let owner = self.owner_record(request.clone(), basis.term_after(request.term_seen), purpose);
         let log = LogRecord::of_claim(&owner, request.reason.clone(), request.previous_host.clone());
-        let (is_sealed, chains) = (after.is_sealed, (purpose == Purpose::Use).then(|| self.chains_to_claim()));
+        let seal = after.is_sealed.then_some(if after.fallback.seal.is_some() { Seal::Fallback } else { Seal::Export });
+        let chains = (purpose == Purpose::Use).then(|| self.chains_to_claim());
         let writes = [log.writes(basis), stored.writes(keys, after, owner.term, nonce)].concat();
         let mut compares = stored.holds_unchanged;
         compares.extend(request.options.last_heartbeat.map(|mod_revision| Compare { key: keys.alive(), mod_revision }));
-        Ok((NewTerm { owner, chains, is_sealed, extras: Extras { compares, writes, reads: hint_keys(keys) } }, log))
+        Ok((NewTerm { owner, chains, seal, extras: Extras { compares, writes, reads: hint_keys(keys) } }, log))
     }
 
-    fn owner_record(&self, request: ClaimRequest, term: Term, purpose: Purpose) -> OwnerRecord {
-        let released = purpose == Purpose::Silence;
+    fn owner_record(&self, request: ClaimRequest, term: Term, purpose: Purpose<'_>) -> OwnerRecord {
+        let release_cause = match purpose {
+            Purpose::Silence => Some(ReleaseCause::Silence),
+            Purpose::Return => Some(ReleaseCause::Handover),
+            Purpose::Use | Purpose::Seal | Purpose::Unseal | Purpose::Fallback(_) => None,
+        };
+        let released = release_cause.is_some();
         let (handover_cause, handover) = request.options.handover.filter(|_| !released).unzip();
         OwnerRecord {
             term,
@@ -185,10 +205,10 @@ impl VoteStore {
             nonce: Nonce::default(),
             vote_account: None,
             moved_to: None,
-            ended: released.then(|| legacy::label(ReleaseCause::Silence, &request.reason)),
+            ended: release_cause.map(|cause| legacy::label(cause, &request.reason)),
             machine: request.options.machine,
             handover,
-            release_cause: released.then_some(ReleaseCause::Silence),
+            release_cause,
             handover_cause,
         }
     }

@@ -65,13 +65,13 @@ impl VoteStore {
         request: &ClaimRequest,
     ) -> Result<Term, ClaimError> {
         let nonce = self.client.retry_clock.nonce();
-        let silence = Some(request.command(nonce));
-        let after = Directives { silence: silence.clone(), ..stored.merged.clone() };
+        let silence = request.command(nonce);
+        let after = stored.merged.clone().with_silence(silence.clone());
         let txn = update(&basis.keys, &basis.reply, stored.writes(&basis.keys, after, stored.term, nonce));
         self.client.gave_up_at = None;
         let reply = self.client.send(&txn).map_err(|fault| self.claim_error(fault))?;
         // An earlier copy of a refused transaction may have succeeded.
-        if !reply.succeeded && StoredDirectives::decode(&basis.keys, &reply).merged.silence != silence {
+        if !reply.succeeded && StoredDirectives::decode(&basis.keys, &reply).merged.silence != Some(silence) {
             let view = self.checked(StoreView::decode(basis.keys, reply))?;
             return Err(ClaimError::Refused(Box::new(self.snapshot_of_refusal(view)?)));
         }
@@ -143,7 +143,7 @@ impl VoteStore {
 }
 
 /// Returns a transaction that runs `then` only if no source of the directives has changed since `read`.
-fn update(keys: &Keys, read: &TxnReply, then: Vec<Op>) -> Txn {
+pub(super) fn update(keys: &Keys, read: &TxnReply, then: Vec<Op>) -> Txn {
     let compares = StoredDirectives::sources(keys).into_iter().map(|key| read.unchanged(key)).collect();
     Txn { compares, then, otherwise: all_reads(keys) }
 }

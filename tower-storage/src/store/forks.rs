@@ -157,6 +157,11 @@ impl VoteStore {
         self
     }
 
+    /// Returns the shred version of the chain that the last read has selected. Only a hard fork stores one.
+    pub fn shred_version(&self) -> Option<u16> {
+        self.chain.resolved.chains.get(self.chain.resolved.index)?.shred_version
+    }
+
     /// Lists the chains, one per hard fork, that the vote store knows, including the selected one.
     pub fn chains(&mut self) -> Result<Vec<StoredChain>, StoreError> {
         let view = self.read_all()?;

@@ -125,7 +125,7 @@ impl VoteStore {
         self.activity(&ReadActivity::new(&self.keys))
     }
 
-    fn activity(&mut self, read: &ReadActivity) -> Result<PairActivity, StoreError> {
+    pub(super) fn activity(&mut self, read: &ReadActivity) -> Result<PairActivity, StoreError> {
         let reply = self.send(read.txn())?;
         self.checked(read.interpret(&reply))
     }

@@ -91,10 +91,10 @@ impl Ownership {
 
     /// Returns the directives after the release, or `None` if its cause changes none.
     fn directives_after(&self, nonce: Nonce) -> Option<Directives> {
-        let command = Some(Command { by: self.log.host.clone(), at: self.log.released_at?, id: nonce.0 });
+        let command = Command { by: self.log.host.clone(), at: self.log.released_at?, id: nonce.0 };
         match self.why.as_ref()?.0 {
-            ReleaseCause::Silence => Some(Directives { silence: command, ..self.directives.merged.clone() }),
-            ReleaseCause::Exit => Some(Directives { exit: command, ..self.directives.merged.clone() }),
+            ReleaseCause::Silence => Some(self.directives.merged.clone().with_silence(command)),
+            ReleaseCause::Exit => Some(Directives { exit: Some(command), ..self.directives.merged.clone() }),
             ReleaseCause::Operator | ReleaseCause::Handover | ReleaseCause::Failback | ReleaseCause::Failure => None,
         }
     }

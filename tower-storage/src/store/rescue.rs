@@ -4,10 +4,10 @@
 //! connect, votes and blocks are forbidden up to a slot that the dead voting machine cannot have passed.
 
 use {
-    super::{ClaimRequest, VoteStore},
+    super::{ClaimRequest, VoteStore, claim::Purpose},
     crate::error::{ClaimError, RecoverError, StoreError},
     std::collections::BTreeMap,
-    tandem_coordination::{hints::NoteRecord, legacy::RESCUE_HOST},
+    tandem_coordination::{fallback::FallbackSeal, hints::NoteRecord, legacy::RESCUE_HOST},
     tandem_fence::{
         error::RecordError,
         kv::{KeyValue, Op, Txn},
@@ -49,7 +49,10 @@ impl VoteStore {
         let closed = tip.saturating_add(SLOTS_AHEAD_MAX);
         let reason = format!("rescue: two etcd members were lost; slots up to {closed} are closed");
         let request = ClaimRequest::of_command(&snapshot, RESCUE_HOST, tip, reason.clone(), at);
-        self.claim(ClaimRequest { term_seen: Term(request.term_seen.0 + TERMS_AHEAD_MAX), ..request })?;
+        // The last member may have missed agave's start, so an operator must confirm that agave stays off.
+        let seal = FallbackSeal::unknown();
+        let purpose = if snapshot.facts().is_with_agave() { Purpose::Fallback(&seal) } else { Purpose::Use };
+        self.claim_for(&ClaimRequest { term_seen: Term(request.term_seen.0 + TERMS_AHEAD_MAX), ..request }, purpose)?;
         if self.watermark() < Some(closed) {
             drop(self.claim_leader_slot(closed)?);
         }

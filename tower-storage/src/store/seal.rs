@@ -27,7 +27,7 @@ impl VoteStore {
     fn claim_and_release(
         &mut self,
         snapshot: &StoreSnapshot,
-        purpose: Purpose,
+        purpose: Purpose<'_>,
         command: &str,
         at: UnixMillis,
     ) -> Result<Claim, ClaimError> {

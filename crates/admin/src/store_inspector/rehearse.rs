@@ -108,6 +108,7 @@ fn claim(store: &mut VoteStore, host: &str, clock: &mut PhaseTimings) -> Result<
         ClaimError::Refused(_)
         | ClaimError::TowerMissing { .. }
         | ClaimError::Sealed
+        | ClaimError::WithAgave
         | ClaimError::DirectivesUnreadable { .. }
         | ClaimError::Quarantined { .. } => Failure::caused(Status::Failed, &error),
     })

@@ -60,6 +60,8 @@ pub struct Fitness {
     /// The round-trip time to the Jito BAM (Block Assembly Marketplace) node that this machine would use.
     pub bam_round_trip_us: Option<u64>,
     pub has_multicast_route: Option<bool>,
+    pub shred_version: Option<u16>,
+    pub stops_at_slot: Option<tandem_types::Slot>,
     pub problem_kinds: Vec<String>,
     /// The reason why this standby would refuse to take the identity over, as "problem; remedy".
     pub objection: Option<String>,
@@ -348,6 +350,8 @@ impl RoleDriver {
             tip_flags: self.auto.fitness.tip_flags.clone(),
             bam_round_trip_us: self.auto.fitness.bam_round_trip_us,
             has_multicast_route: self.auto.fitness.has_multicast_route,
+            shred_version: self.auto.fitness.shred_version,
+            stops_at_slot: self.auto.fitness.stops_at_slot,
             problem_kinds: self.auto.fitness.problem_kinds.clone(),
             objection: self.auto.fitness.objection.clone(),
             commit: self.auto.fitness.commit.clone(),

@@ -130,6 +130,7 @@ impl StoreWorker {
                 error @ (ClaimError::Unavailable { .. }
                 | ClaimError::TowerMissing { .. }
                 | ClaimError::Sealed
+                | ClaimError::WithAgave
                 | ClaimError::DirectivesUnreadable { .. }),
             ) => RoleEvent::StoreUnavailable { call: StoreCall::Claim, reason: error.to_string() },
         })

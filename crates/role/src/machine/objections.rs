@@ -1,9 +1,6 @@
 //! Lists everything that forbids a claim. These checks change nothing, so a refused node stays as it was.
 
-use {
-    super::*,
-    tandem_coordination::facts::{FileFacts, SEALED},
-};
+use {super::*, tandem_coordination::facts::FileFacts};
 
 /// Returns why the vote account at the root does not accept this identity's votes.
 pub(super) fn vote_account_objection(identity: &Pubkey, candidate: &Candidate) -> Option<RoleRefusal> {
@@ -103,7 +100,7 @@ impl Machine {
 
     fn file_objection(&self, facts: &StoreFacts) -> Option<RoleRefusal> {
         let (reason, remedy) = match &facts.file {
-            _ if facts.is_sealed => (SEALED, "nothing was claimed"),
+            _ if facts.is_sealed => (facts.seal_reason(), "nothing was claimed"),
             FileFacts::Nothing | FileFacts::Adds { .. } => return None,
             FileFacts::Outdated(_) if !facts.has_record && self.may_adopt() => return None,
             FileFacts::Outdated(reason) | FileFacts::Unusable(reason) => (reason.as_str(), COPY_AGAIN),

@@ -76,7 +76,8 @@ impl Machine {
         let mut claim = self.claim_order(facts, None);
         if let Some(owner) = self.other_owner(facts) {
             let (host, seen) = (owner.host.clone(), self.evidence(owner));
-            if standby::is_unmonitored(owner) || seen.is_some_and(|it| it.heard_at > Some(silence.asked_at)) {
+            let is_unmonitored = standby::is_unmonitored(owner) || facts.is_with_agave();
+            if is_unmonitored || seen.is_some_and(|it| it.heard_at > Some(silence.asked_at)) {
                 let outcome = match silence.was_owner && legacy::handover_cause(owner) != Some(ReleaseCause::Handover) {
                     true => Err(unrecorded(&format!("{host} has taken over before the vote store recorded that"))),
                     false => Ok(HandoverReport { other_owner: Some(host), ..self.report(facts.last_vote) }),

@@ -60,7 +60,7 @@ impl Case {
         let Self { ref config, is_starting, observed, .. } = *self;
         let command = |cause| (release == Some(cause)).then(|| Command { by: "beta".into(), at: UnixMillis(0), id: 1 });
         let (silence, exit) = (command(Silence), command(Exit));
-        let directives = Directives { silence, exit, hold: self.hold.clone(), is_sealed: false };
+        let directives = Directives { silence, exit, hold: self.hold.clone(), ..Directives::default() };
         let situation = Situation { config, owner, release, directives: Some(&directives), is_starting, observed };
         assert_eq!(decide(&Situation { directives: None, ..situation }), Decision::Wait(Wait::Unreadable));
         decide(&situation)

@@ -3,7 +3,7 @@
 use {
     super::{Reason, Wait},
     std::fmt,
-    tandem_coordination::legacy,
+    tandem_coordination::{fallback::WITH_AGAVE, legacy},
 };
 
 impl Reason {
@@ -34,6 +34,7 @@ impl fmt::Display for Wait {
             Self::NotRead => "this node has not read the store yet",
             Self::NoOwner => "the identity has no owner; use set-identity",
             Self::Silenced => "the identity has no owner, because an operator released it; use set-identity",
+            Self::WithAgave => WITH_AGAVE,
             Self::Unreadable => "the operator's directives cannot be read; see `failover reset-directives`",
             Self::Sticky => "staying standby (--failback sticky); use set-identity to take over",
             Self::OtherPrimary => "that machine is a configured primary too; use set-identity to take over",

@@ -95,7 +95,7 @@ fn directives(kv: &SharedKv) -> Directives {
 
 /// Returns the names of the directives in force.
 fn in_force(kv: &SharedKv) -> String {
-    let Directives { silence, exit, hold, is_sealed } = directives(kv);
+    let Directives { silence, exit, hold, is_sealed, .. } = directives(kv);
     let are_set = [silence.is_some(), exit.is_some(), hold.is_some_and(|hold| hold.on), is_sealed];
     let names = ["silence", "exit", "hold", "seal"].into_iter().zip(are_set);
     names.filter_map(|(name, is_set)| is_set.then_some(name)).collect::<Vec<_>>().join(" ")

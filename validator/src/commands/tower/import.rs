@@ -188,7 +188,9 @@ const WATERMARK_AHEAD_MAX: u64 = 9_000;
 
 pub(super) fn claim_failure(error: ClaimError) -> Failure {
     let status = match &error {
-        ClaimError::Sealed | ClaimError::DirectivesUnreadable { .. } => return Failure::refused(error),
+        ClaimError::Sealed | ClaimError::WithAgave | ClaimError::DirectivesUnreadable { .. } => {
+            return Failure::refused(error);
+        }
         ClaimError::Refused(_) => Status::Fenced,
         ClaimError::Unavailable { .. } | ClaimError::Unresolved { .. } => Status::StoreLost,
         ClaimError::TowerMissing { .. } => Status::TowerMissing,

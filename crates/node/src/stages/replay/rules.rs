@@ -131,6 +131,7 @@ impl ReplayStage {
         self.check_standing(&root);
         let outlook = GateForecast::of(&self.shared.node_state, &root);
         outlook.report(&self.shared.node_state.metrics.problems, &root);
+        self.shared.node_state.stops_at_slot.store(root.ends_at().unwrap_or(0), Relaxed);
         for gate in outlook.foreign {
             if !self.rules.reported.insert(gate.id) {
                 continue;

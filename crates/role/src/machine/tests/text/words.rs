@@ -120,6 +120,7 @@ impl<'a> Words<'a> {
             exit: implied(ReleaseCause::Exit),
             hold: self.has("hold").then(HoldRecord::unreadable),
             is_sealed: self.has("sealed"),
+            fallback: Default::default(),
         };
         if self.has("unreadable") { Err("the directives cannot be read".into()) } else { Ok(directives) }
     }

@@ -1,0 +1,140 @@
+//! Defines the records of `validator fallback`, the service that gives the identity to agave when both Tandem machines
+//! fail. Its progress is part of the operator's directives, so every claim compares it. Its status is only a hint.
+
+use {
+    serde::{Deserialize, Serialize},
+    tandem_fence::{
+        keys::Keys,
+        kv::{Op, TxnReply},
+        records::Record,
+    },
+    tandem_types::{Slot, UnixMillis},
+};
+
+/// The directives that concern the fallback.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FallbackState {
+    /// The operator's command that the service has yet to begin.
+    pub request: Option<FallbackRequest>,
+    /// The seal that keeps all Tandem machines from voting while agave may.
+    pub seal: Option<FallbackSeal>,
+}
+
+impl FallbackState {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// An operator's request to move the identity.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FallbackRequest {
+    pub direction: Direction,
+    /// The host on which the command runs.
+    pub by: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Direction {
+    /// The identity moves from Tandem to agave.
+    Leave,
+    Return,
+}
+
+/// The progress of a stay with agave. Each phase is stored before its action, so a new process can repeat that action.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FallbackSeal {
+    /// The id of the machine and ledger folder whose service has made the seal. No other service may act on it.
+    pub machine: String,
+    pub phase: Phase,
+    /// Whether an operator has asked for the move.
+    pub is_requested: bool,
+    /// The agave process that was last given the identity. Once there is one, the store's votes are outdated.
+    pub process: Option<AgaveProcess>,
+    /// The last vote in agave's file when it was given the identity. A later one shows that it has voted.
+    pub last_vote: Option<Slot>,
+    pub shred_version: u16,
+}
+
+impl FallbackSeal {
+    /// Returns the seal to assume if its details are lost: agave may have voted, and no service may act.
+    pub fn unknown() -> Self {
+        let (machine, process) = (String::new(), Some(AgaveProcess::default()));
+        Self { machine, phase: Phase::Silenced, is_requested: false, process, last_vote: None, shred_version: 0 }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// The Tandem machines are fenced, and agave has not been asked yet.
+    Sealed,
+    /// agave has the vote history, and may have been given the identity.
+    Offered,
+    /// agave has been seen under the staked identity.
+    Voting,
+    /// An operator has made agave step down, so it does not get the identity again unasked.
+    Silenced,
+    /// agave is stepping down for a return to Tandem.
+    Returning,
+}
+
+/// One run of agave's process.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AgaveProcess {
+    pub pid: u32,
+    /// A number that tells processes with the same pid apart, also across reboots.
+    pub start_id: u64,
+}
+
+/// The status that the service publishes about once a second. It stays in the store when the service stops.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FallbackStatus {
+    pub host: String,
+    /// The Tandem version of the service.
+    pub version: String,
+    /// The version and the newest slot of agave, if it answers.
+    pub agave_version: Option<String>,
+    pub tip: Option<Slot>,
+    /// How far agave is behind the cluster or the Tandem machines.
+    pub slots_behind: Option<u64>,
+    /// Whether agave runs under the staked identity.
+    pub has_identity: bool,
+    /// Whether agave's chain has a recent vote of the identity, from whichever machine.
+    pub are_votes_landing: bool,
+    /// The reason why agave could not take or keep the identity, as "problem; remedy".
+    pub objection: Option<String>,
+    /// A sentence that says what the service is doing or waiting for.
+    pub activity: String,
+    /// The service's wall clock time, for display only.
+    pub at: UnixMillis,
+    /// Whether the service still renews its etcd lease. The reader fills this in.
+    pub is_running: bool,
+}
+
+impl Record for FallbackStatus {
+    const KIND: &'static str = "fallback";
+}
+
+impl FallbackStatus {
+    /// Returns the key of the status, and the key that expires with the service's lease.
+    pub fn keys(keys: &Keys) -> [String; 2] {
+        ["status", "alive"].map(|name| format!("{}fallback/{name}", keys.prefix()))
+    }
+
+    pub(crate) fn writes(&self, keys: &Keys) -> [Op; 2] {
+        let [status, key] = Self::keys(keys);
+        [self.put(status), Op::PutLeased { key, value: b"true".to_vec() }]
+    }
+
+    pub(crate) fn read(keys: &Keys, reply: &TxnReply) -> Option<Self> {
+        let [status, alive] = Self::keys(keys);
+        Some(Self { is_running: reply.get(&alive).is_some(), ..reply.record(&status).ok()?? })
+    }
+}
+
+/// The reason why nothing may be claimed while agave has the identity.
+pub const WITH_AGAVE: &str = "the identity is with the pair's agave fallback; `validator pair return` brings it back, \
+    as does `validator fallback return` on the machine that should vote";

@@ -1,0 +1,17 @@
+//! Gives the identity to an unchanged agave when both Tandem machines fail, and brings it back when an operator asks.
+//!
+//! The service pulls: the failing machines do nothing, and it knows no rule of the chain. It acts through the vote
+//! store and [`FallbackIo`], which `validator fallback` and the simulator both implement. Read `service.rs` first, and
+//! then its modules in the order `watch`, `hand_over`, `give_back`. The safety argument is in docs/failover.md.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod io;
+mod objections;
+pub mod operator;
+mod outage;
+mod service;
+
+pub use {
+    io::{AgaveStatus, FallbackIo},
+    service::{Service, Settings},
+};

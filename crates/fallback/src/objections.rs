@@ -1,0 +1,73 @@
+//! Lists the reasons for which agave gets no identity. The service publishes them long before it would have to act.
+
+use {
+    crate::AgaveStatus,
+    tandem_coordination::{directives::Directives, legacy},
+    tandem_fence::records::ReleaseCause,
+    tandem_tower_storage::StoreSnapshot,
+    tandem_types::UnixMillis,
+};
+
+/// Fails if this agave could not vote. `shred_version` is the pair's, if that is known.
+pub(crate) fn check_agave(agave: &AgaveStatus, shred_version: Option<u16>) -> Result<(), String> {
+    if let Some(mistake) = &agave.misconfiguration {
+        return Err(mistake.clone());
+    }
+    check_start(agave)?;
+    if let Some(expected) = shred_version.filter(|expected| *expected != agave.shred_version) {
+        return Err(format!(
+            "agave is on another chain: it has shred version {}, and the pair has {expected}; restart the one that has \
+             missed the cluster's restart",
+            agave.shred_version
+        ));
+    }
+    match agave.slots_behind {
+        0..=SLOTS_BEHIND_MAX => Ok(()),
+        slots => Err(format!("agave is {slots} slots behind; wait until it has caught up, or see its log")),
+    }
+}
+
+/// Fails if agave could vote by itself after a restart.
+pub(crate) fn check_start(agave: &AgaveStatus) -> Result<(), String> {
+    let text = "agave's --identity is the staked key or cannot be read, so it could vote beside the pair after any \
+                restart; start it with an unstaked keypair file that this service can read";
+    if agave.may_start_staked { Err(text.into()) } else { Ok(()) }
+}
+
+/// Fails unless the store has the identity's complete vote history (I6). `agave` must have been asked before the read.
+pub(crate) fn check_history(snapshot: &StoreSnapshot, agave: &AgaveStatus) -> Result<(), String> {
+    if snapshot.record().is_none() || snapshot.predecessor.is_some() {
+        return Err(
+            "the vote store has no votes of this identity; let the pair vote once, and check that this service \
+                    has the pair's etcd and vote account"
+                .into(),
+        );
+    }
+    match agave.last_vote.filter(|_| agave.last_vote > snapshot.last_vote()) {
+        None => Ok(()),
+        Some(slot) => Err(format!(
+            "the chain has a vote for slot {slot} that the vote store lacks; stop the validator that votes without the \
+             store, or see `validator failover recover`"
+        )),
+    }
+}
+
+/// Returns the operator's order that forbids a takeover that nobody has asked for.
+pub(crate) fn operators_order(
+    snapshot: &StoreSnapshot,
+    directives: &Directives,
+    has_exit_expired: bool,
+    now: UnixMillis,
+) -> Option<&'static str> {
+    let release = snapshot.owner.as_ref().and_then(legacy::release_cause);
+    if directives.silence.is_some() || release == Some(ReleaseCause::Operator) {
+        Some("an operator has released the identity")
+    } else if directives.hold.as_ref().is_some_and(|hold| hold.holds(now)) {
+        Some("`failover hold` is on")
+    } else {
+        (directives.exit.is_some() && !has_exit_expired).then_some("an operator has made the owner exit")
+    }
+}
+
+/// The most slots by which agave may trail. A vote that comes later than this earns no reward.
+const SLOTS_BEHIND_MAX: u64 = 8;

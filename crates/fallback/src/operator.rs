@@ -1,0 +1,57 @@
+//! Implements the store's side of `validator fallback leave` and `return`, which can run on any machine of the pair.
+
+use {
+    crate::io::RECENT_VOTE_SLOTS,
+    std::time::Duration,
+    tandem_coordination::fallback::{Direction, FallbackRequest, FallbackSeal, FallbackState},
+    tandem_tower_storage::{AgaveVotes, ClaimError, ClaimRequest, VoteStore},
+    tandem_types::{Slot, UnixMillis},
+};
+
+/// Stores a request for the service, or withdraws the present one. A return without a seal stores nothing.
+pub fn request(store: &mut VoteStore, request: Option<&FallbackRequest>) -> Result<(), ClaimError> {
+    loop {
+        let snapshot = store.read()?;
+        let seal = snapshot.directives.as_ref().ok().and_then(|directives| directives.fallback.seal.clone());
+        let request = request.filter(|request| request.direction == Direction::Leave || seal.is_some()).cloned();
+        match store.update_fallback(&snapshot, FallbackState { request, seal }) {
+            Err(ClaimError::Refused(_)) => {}
+            result => return result,
+        }
+    }
+}
+
+/// Lifts the seal without the service, on an operator's word that agave never runs under the identity again. All slots
+/// that it can have used are given up. `tip` and `last_vote` come from the chain of a node that has caught up.
+pub fn return_without_agave(
+    store: &mut VoteStore,
+    (tip, last_vote): (Slot, Option<Slot>),
+    is_alpenglow: bool,
+    at: UnixMillis,
+) -> Result<(), String> {
+    let snapshot = store.read().map_err(|error| error.to_string())?;
+    if snapshot.directives.as_ref()?.fallback.seal.is_none() {
+        return Ok(());
+    } else if let Some(slot) = last_vote.filter(|slot| slot.saturating_add(RECENT_VOTE_SLOTS) >= tip) {
+        return Err(format!("the identity has just voted for slot {slot}, so agave may still run"));
+    }
+    let closed = tip.saturating_add(SLOTS_AHEAD_MAX);
+    let reason = format!("an operator has confirmed that agave stays off; slots up to {closed} are closed");
+    let request = ClaimRequest::of_fallback(&snapshot, "validator fallback return", tip, reason, at);
+    let votes = AgaveVotes { file: None, led_until: closed, unknown_until: is_alpenglow.then_some(closed) };
+    // The seal is first taken from the service, which may only have been cut off.
+    let request = store.merge_from_agave(request, &FallbackSeal::unknown(), votes).map_err(|it| it.to_string())?;
+    store.lift_fallback_seal(&request).map_err(|error| error.to_string())
+}
+
+/// Returns true if the pair leaves now for a feature gate that stops it at slot `stops_at`.
+pub fn is_gate_near(stops_at: Slot, tip: Slot) -> bool {
+    tip.saturating_add(GATE_LEAD_SLOTS) >= stops_at
+}
+
+/// The service drops a request that it could not begin in this time.
+pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(120);
+/// These slots leave time to find a gap between leader windows.
+const GATE_LEAD_SLOTS: u64 = 150;
+/// The lost agave is assumed to have been no further ahead of the surviving node.
+const SLOTS_AHEAD_MAX: u64 = 32;

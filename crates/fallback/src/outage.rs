@@ -1,0 +1,56 @@
+//! Measures for how long the cluster has confirmed blocks without a vote of the identity.
+//!
+//! The time counts only while the pair could have voted. After a halt, an outage of etcd or an operator's order, the
+//! pair gets longer for its first vote, because its machines may have to start or catch up.
+
+use {
+    crate::AgaveStatus,
+    std::time::Duration,
+    tandem_types::{MonoTime, Slot},
+};
+
+#[derive(Debug, Default)]
+pub(crate) struct OutageTimer {
+    last_vote: Option<Slot>,
+    /// The newest block height, and when it was first seen.
+    block: Option<(u64, MonoTime)>,
+    observed_at: Option<MonoTime>,
+    counted: Duration,
+    blocks: u64,
+    /// Whether a vote has landed since the last interruption.
+    has_pair_resumed: bool,
+}
+
+impl OutageTimer {
+    /// Notes agave's view of the chain. Call it only while etcd accepts writes and a takeover would be allowed.
+    pub fn observe(&mut self, now: MonoTime, agave: &AgaveStatus, is_in_safety_wait: bool) {
+        let is_interrupted = self.observed_at.is_none_or(|at| now.since(at) >= INTERRUPTED_AFTER)
+            || self.block.is_some_and(|(_, at)| now.since(at) >= HALTED_AFTER);
+        if is_interrupted || agave.last_vote > self.last_vote {
+            *self = Self { last_vote: agave.last_vote, has_pair_resumed: !is_interrupted, ..Self::default() };
+        }
+        self.observed_at = Some(now);
+        let (height, at) = *self.block.get_or_insert((agave.block_height, now));
+        if agave.block_height > height {
+            self.block = Some((agave.block_height, now));
+            if !is_in_safety_wait {
+                self.counted += now.since(at);
+                self.blocks += agave.block_height - height;
+            }
+        }
+    }
+
+    /// Returns the length of the outage if it has reached `limit`.
+    pub fn exceeds(&self, limit: Duration) -> Option<Duration> {
+        let limit = if self.has_pair_resumed { limit } else { limit.saturating_add(RESUME_TIME) };
+        (self.counted >= limit && self.blocks >= BLOCKS_MIN).then_some(self.counted)
+    }
+}
+
+/// A longer time without an observation restarts the count.
+const INTERRUPTED_AFTER: Duration = Duration::from_secs(4);
+/// A shorter time without a block can be just the failed identity's own leader windows.
+const HALTED_AFTER: Duration = Duration::from_secs(8);
+const RESUME_TIME: Duration = Duration::from_secs(18);
+/// The pair's own failover needs up to this many blocks to find lost votes and land a new one.
+const BLOCKS_MIN: u64 = 24;

@@ -1,0 +1,104 @@
+//! Seals the vote store for the agave fallback, records that service's progress, and lifts the seal on a return.
+//!
+//! Each of these writes fails if the owner or the directives have changed since the read that it was decided on.
+
+use {
+    super::{ClaimRequest, RescueError, StoreSnapshot, VoteFile, VoteStore, claim::Purpose, directives::update},
+    crate::error::{ClaimError, StoreError},
+    tandem_coordination::{
+        activity::{PairActivity, ReadActivity},
+        directives::{Directives, DirectivesRecord, StoredDirectives},
+        fallback::{FallbackSeal, FallbackState, FallbackStatus},
+    },
+    tandem_fence::kv::{Op, Txn},
+    tandem_types::{Slot, UnixMillis},
+};
+
+/// Everything that agave may have signed while it had the identity.
+#[derive(Clone, Copy, Debug)]
+pub struct AgaveVotes<'a> {
+    /// agave's vote history or tower file.
+    pub file: Option<&'a VoteFile>,
+    /// A slot in or after the last leader window that agave can have begun.
+    pub led_until: Slot,
+    /// The last slot in which agave may have cast an Alpenglow vote that the file lacks.
+    pub unknown_until: Option<Slot>,
+}
+
+impl VoteStore {
+    /// Fences the owner and seals the store in one transaction. From then on the store names the fallback as the owner.
+    pub fn seal_for_fallback(&mut self, request: &ClaimRequest, seal: &FallbackSeal) -> Result<(), ClaimError> {
+        assert!(self.vote_account().is_some(), "the seal is in the vote account's record");
+        assert!(request.options.directives_revision.is_some(), "a seal follows from the directives that were read");
+        self.claim_for(request, Purpose::Fallback(seal)).map(drop)
+    }
+
+    /// Stores a request or the next phase. It can neither make nor lift a seal.
+    pub fn update_fallback(&mut self, snapshot: &StoreSnapshot, fallback: FallbackState) -> Result<(), ClaimError> {
+        let basis = self.basis_for(&ClaimRequest::of_fallback(snapshot, "", 0, String::new(), UnixMillis(0)))?;
+        let stored = StoredDirectives::decode(&basis.keys, &basis.reply);
+        let before = stored.effective().map_err(|reason| ClaimError::DirectivesUnreadable { reason })?;
+        assert_eq!(before.fallback.seal.is_some(), fallback.seal.is_some(), "only a claim makes or lifts a seal");
+        let (key, nonce) =
+            (basis.keys.directives().expect("invariant: it has an account"), self.client.retry_clock.nonce());
+        let writes = stored.writes(&basis.keys, Directives { fallback, ..before }, stored.term, nonce);
+        self.seen = None;
+        let reply = self.send(&update(&basis.keys, &basis.reply, writes))?;
+        // An earlier copy of a refused transaction may have succeeded.
+        let found = reply.record::<DirectivesRecord>(&key).ok().flatten();
+        if reply.succeeded || found.is_some_and(|found| found.nonce == nonce) {
+            return Ok(());
+        }
+        Err(ClaimError::Refused(Box::new(self.read()?)))
+    }
+
+    /// Adds agave's votes and leader slots to a store that stays sealed. Returns `request`, brought up to date.
+    pub fn merge_from_agave(
+        &mut self,
+        mut request: ClaimRequest,
+        seal: &FallbackSeal,
+        votes: AgaveVotes<'_>,
+    ) -> Result<ClaimRequest, RescueError> {
+        if self.term() != Some(request.term_seen) {
+            self.seal_for_fallback(&request, seal)?;
+            let (term, revision) = self.as_owner(|term, _| Ok((term.fence().term, term.fence().revision)))?;
+            (request.term_seen, request.owner_revision) = (term, revision);
+            request.options.directives_revision = Some(revision);
+        }
+        match votes.file {
+            Some(file) => self.merge(file, votes.led_until)?,
+            None if self.watermark() < Some(votes.led_until) => drop(self.claim_leader_slot(votes.led_until)?),
+            None => {}
+        }
+        if let Some(slot) = votes.unknown_until {
+            self.as_owner(|term, client| term.close_history(client, slot))?;
+        }
+        Ok(request)
+    }
+
+    /// Lifts the fallback's seal, and leaves the identity released for a handover. Merge agave's votes first.
+    pub fn lift_fallback_seal(&mut self, request: &ClaimRequest) -> Result<(), ClaimError> {
+        let basis = self.basis_for(request)?;
+        self.seen = None;
+        self.write_claim(basis, request, Purpose::Return).map(drop)
+    }
+
+    /// Publishes the fallback's status, and reads that of the other machines. It works in a quarantined store too.
+    pub fn publish_fallback(&mut self, status: &FallbackStatus) -> Result<PairActivity, StoreError> {
+        self.activity(&ReadActivity::of_fallback(&self.keys, status))
+    }
+
+    /// Deletes the fallback's status, so that the pair no longer expects that service.
+    pub fn forget_fallback(&mut self) -> Result<(), StoreError> {
+        self.send(&Txn::of(FallbackStatus::keys(&self.keys).map(|key| Op::Delete { key }).into())).map(drop)
+    }
+}
+
+impl ClaimRequest {
+    /// Builds a command's request that also fails if the directives have changed since `snapshot`.
+    pub fn of_fallback(snapshot: &StoreSnapshot, host: &str, slot: Slot, reason: String, at: UnixMillis) -> Self {
+        let mut request = Self::of_command(snapshot, host, slot, reason, at);
+        request.options.directives_revision = Some(snapshot.directives_revision);
+        request
+    }
+}
