@@ -12,6 +12,7 @@ mod create_snapshot;
 mod doctor;
 mod exit;
 mod failover;
+mod fallback;
 mod features;
 mod finding;
 mod gates;
@@ -55,6 +56,7 @@ pub use {
     doctor::{check_starting_pair, doctor, is_starting},
     exit::exit,
     failover::{date, failover},
+    fallback::fallback,
     features::features,
     genesis::genesis,
     lab::lab,

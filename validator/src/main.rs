@@ -111,6 +111,7 @@ fn dispatch(cli: &Cli, words: &[OsString]) -> Result<(), Failure> {
             Ok(())
         }
         Some(Command::Failover { command }) => commands::failover(ledger, command),
+        Some(Command::Fallback(args)) => commands::fallback(ledger, args),
         Some(Command::Completions { shell }) => {
             commands::completions(*shell);
             Ok(())

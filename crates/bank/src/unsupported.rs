@@ -75,6 +75,9 @@ impl GateAccount {
             account.is_tolerated = account.gate.is_none()
                 && (settings.allowed.contains(&account.id) || account.activated_at.is_some_and(is_passed));
         }
+        for account in all.iter_mut().filter(|it| Some(it.id) == settings.without_rules) {
+            account.gate = account.gate.map(|gate| Gate { rules: Rules::Announced, ..gate });
+        }
     }
 
     /// Returns whether this version does not implement the feature, and so cannot execute blocks once it is active.

@@ -8,6 +8,7 @@ mod config;
 mod doctor;
 mod duration;
 mod failover;
+mod fallback;
 mod feature_flags;
 mod features;
 mod fetch;
@@ -54,6 +55,7 @@ pub use {
         FailoverCommand, FailoverTarget, HistoryArgs, HoldAction, HoldArgs, PlanArgs, RecoverArgs, RehearseArgs,
         ResetDirectivesArgs, RunHandoverArgs, StatusArgs,
     },
+    fallback::{FallbackArgs, FallbackCommand, FallbackTarget},
     feature_flags::FeatureFlags,
     features::FeaturesArgs,
     fetch::FetchArgs,
@@ -331,4 +333,6 @@ pub enum Command {
         #[command(subcommand)]
         command: FailoverCommand,
     },
+    /// Run the service that lets agave vote when both machines of a pair fail, or move the identity to agave and back
+    Fallback(Box<FallbackArgs>),
 }

@@ -16,6 +16,8 @@ pub struct FeatureSettings {
     pub follows_any: bool,
     /// A known feature gate to treat as unknown, so that tests can have a real agave activate a gate that we "lack".
     pub forgotten: Option<Pubkey>,
+    /// A known feature gate whose rules are treated as missing, for the same tests.
+    pub without_rules: Option<Pubkey>,
 }
 
 impl FeatureSettings {

@@ -5,5 +5,6 @@ use {crate::args::FeatureFlags, tandem_env::exit::Failure, tandem_types::Feature
 /// Parses `--allow-unknown-feature` and `--feature` into the settings for feature gates.
 pub fn features(flags: &FeatureFlags) -> Result<FeatureSettings, Failure> {
     tandem_bank::feature_settings(&flags.allow_unknown_feature, &flags.feature, flags.forget_feature_for_tests)
+        .map(|settings| FeatureSettings { without_rules: flags.forget_feature_rules_for_tests, ..settings })
         .map_err(Failure::usage)
 }

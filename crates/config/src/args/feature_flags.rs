@@ -18,6 +18,10 @@ pub struct FeatureFlags {
     /// Treat this known feature gate as unknown; only for tests
     #[arg(long, value_name = "ID", hide = true)]
     pub forget_feature_for_tests: Option<Pubkey>,
+
+    /// Treat this known feature gate as one whose rules are missing; only for tests
+    #[arg(long, value_name = "ID", hide = true)]
+    pub forget_feature_rules_for_tests: Option<Pubkey>,
 }
 
 const HEADING: &str = "New feature gates";

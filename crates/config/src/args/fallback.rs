@@ -1,0 +1,99 @@
+//! Flags of `validator fallback`, the service beside an agave node, and of the commands that direct it.
+
+use {
+    super::{NotifyArgs, OutputFormat, StoreArgs, StoreLocationArgs},
+    clap::{Args, Subcommand},
+};
+
+#[derive(Args, Debug)]
+#[command(after_help = "Without a command, this runs the service. Run it as agave's user, and give agave's ledger \
+                        folder as --ledger. agave needs --rpc-port, an unstaked --identity, the pair's --vote-account, \
+                        and the voter's keypair as --authorized-voter.")]
+pub struct FallbackArgs {
+    #[command(subcommand)]
+    pub command: Option<FallbackCommand>,
+
+    /// Keypair or address of a voter that agave must have. It is used only if agave runs without --full-rpc-api, and so
+    /// cannot show the vote account's own [default: the identity]
+    #[arg(long, value_name = "KEYPAIR")]
+    pub authorized_voter: Vec<String>,
+
+    /// agave takes over when the cluster has gone on for this long without a vote of the identity. The pair's own
+    /// failover needs up to 10 s
+    #[arg(long, value_name = "SECONDS", default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..))]
+    pub takeover_after: u64,
+
+    /// agave may take over once this time has passed after `validator exit`. Without this flag it waits for ever
+    #[arg(long, value_name = "SECONDS")]
+    pub failover_after_exit: Option<u64>,
+
+    #[command(flatten)]
+    pub target: FallbackTarget,
+
+    #[command(flatten)]
+    pub notify: NotifyArgs,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum FallbackCommand {
+    /// Show whether agave could take over, or has
+    #[command(after_help = "Changes nothing.")]
+    Status {
+        #[command(flatten)]
+        format: OutputFormat,
+        #[command(flatten)]
+        target: FallbackTarget,
+    },
+    /// Move the identity to agave between leader windows, and wait until its votes count
+    Leave {
+        #[command(flatten)]
+        format: OutputFormat,
+        #[command(flatten)]
+        target: FallbackTarget,
+    },
+    /// Move the identity from agave to the Tandem validator on this machine
+    Return {
+        /// Confirm that agave's machine is lost, and that its agave never runs under the staked identity again. If it
+        /// does, the identity votes twice
+        #[arg(long)]
+        agave_stays_off: bool,
+        #[command(flatten)]
+        format: OutputFormat,
+        #[command(flatten)]
+        target: FallbackTarget,
+    },
+    /// Tell the pair that the service was removed, so that the verdict no longer misses it
+    Forget {
+        #[command(flatten)]
+        format: OutputFormat,
+        #[command(flatten)]
+        target: FallbackTarget,
+    },
+}
+
+/// The flags that locate the pair's records in etcd.
+#[derive(Args, Debug)]
+pub struct FallbackTarget {
+    /// Keypair file of the staked identity. `status`, `leave` and `forget` also take its address
+    #[arg(short = 'i', long, value_name = "KEYPAIR")]
+    pub identity: Option<String>,
+
+    /// Vote account, as an address or a keypair file. Only the service needs it
+    #[arg(long, value_name = "ADDRESS")]
+    pub vote_account: Option<String>,
+
+    /// Genesis hash of the cluster [default: that of <LEDGER>/genesis.bin]
+    #[arg(long, value_name = "HASH")]
+    pub genesis_hash: Option<String>,
+
+    #[command(flatten)]
+    pub store: StoreArgs,
+}
+
+impl FallbackTarget {
+    /// Returns these flags in the form that the other commands on the vote store have.
+    pub fn location(&self) -> StoreLocationArgs {
+        let (identity, genesis_hash) = (self.identity.clone(), self.genesis_hash.clone());
+        StoreLocationArgs { identity, genesis_hash, chain: Default::default(), store: self.store.clone() }
+    }
+}

@@ -1,0 +1,95 @@
+//! `validator fallback`: runs the service that gives the identity to agave. Its decisions are in `crates/fallback`.
+
+mod agave;
+mod chain;
+mod operate;
+mod pager;
+mod process;
+
+use {
+    super::store_location::{Access, StoreLocation, address},
+    crate::{
+        args::{FallbackArgs, FallbackCommand, FallbackTarget, TowerStorageKind, version},
+        config::machine_name,
+    },
+    agave::{Agave, Expected},
+    std::{fs, path::Path, thread, time::Duration},
+    tandem_env::{
+        FolderLock,
+        exit::{Failure, Status},
+    },
+    tandem_fallback::{Service, Settings},
+    tandem_identity::read_existing_keypair,
+    tandem_telemetry::logging,
+    tandem_types::{Keypair, Signer},
+};
+
+/// Runs the service until it is killed, or one of the commands that direct it.
+pub fn fallback(ledger: &Path, args: &FallbackArgs) -> Result<(), Failure> {
+    match &args.command {
+        None => serve(ledger, args),
+        Some(FallbackCommand::Status { target, format }) => operate::status(ledger, target, *format),
+        Some(FallbackCommand::Leave { target, format }) => operate::leave(ledger, target, *format),
+        Some(FallbackCommand::Forget { target, format }) => operate::forget(ledger, target, *format),
+        Some(FallbackCommand::Return { target, format, agave_stays_off }) => {
+            operate::bring_back(ledger, target, *agave_stays_off, *format)
+        }
+    }
+}
+
+fn serve(ledger: &Path, args: &FallbackArgs) -> Result<(), Failure> {
+    require_etcd(&args.target)?;
+    let keypair = staked_keypair(&args.target)?;
+    let (identity, host) = (keypair.pubkey(), machine_name());
+    let missing = || Failure::usage("no --vote-account is given").remedy("give the pair's vote account");
+    let vote_account = address("--vote-account", args.target.vote_account.as_deref().ok_or_else(missing)?)?;
+    let voters = args.authorized_voter.iter().map(|voter| address("--authorized-voter", voter));
+    let voters = if args.authorized_voter.is_empty() { vec![identity] } else { voters.collect::<Result<_, _>>()? };
+    let ledger = ledger.canonicalize().map_err(|error| {
+        Failure::usage(format!("--ledger {}: {error}", ledger.display())).remedy("name agave's ledger folder")
+    })?;
+    let place = StoreLocation::of(&ledger, &args.target.location(), identity)?;
+    // Two services could undo each other's calls to agave.
+    let lock = FolderLock::acquire(&ledger.join(FOLDER)).map_err(|error| Failure::caused(Status::Refused, &error))?;
+    logging::start(
+        None,
+        &format!("Tandem {}, fallback of identity {identity}, vote account {vote_account}", version()),
+    )?;
+    let store = loop {
+        match place.open(Access::Write, Some(vote_account)) {
+            Err(failure) if failure.status == Status::StoreLost => tracing::warn!("{}; trying again", failure.what),
+            opened => break opened?,
+        }
+        thread::sleep(Duration::from_secs(2));
+    };
+    let pager = pager::Pager::start(&args.notify, identity, &host, lock.folder())?;
+    let machine_id = fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty());
+    let settings = Settings {
+        machine: format!("{}:{}", machine_id.as_ref().unwrap_or(&host).trim(), ledger.display()),
+        host,
+        takeover_after: Duration::from_secs(args.takeover_after),
+        after_exit: args.failover_after_exit.map(Duration::from_secs),
+    };
+    let mut agave = Agave::new(ledger, keypair, Expected { genesis_hash: place.genesis_hash, vote_account, voters });
+    let mut service = Service::new(settings, store);
+    loop {
+        let pause = service.step(&mut agave);
+        pager.update(service.status());
+        thread::sleep(pause);
+    }
+}
+
+fn require_etcd(target: &FallbackTarget) -> Result<(), Failure> {
+    (target.store.tower_storage == TowerStorageKind::Etcd).then_some(()).ok_or_else(|| {
+        Failure::usage("a fallback needs the pair's etcd")
+            .remedy("give --tower-storage etcd and the pair's --etcd flags, or its configuration file with --config")
+    })
+}
+
+fn staked_keypair(target: &FallbackTarget) -> Result<Keypair, Failure> {
+    let missing = || Failure::usage("no --identity is given").remedy("give the keypair file of the staked identity");
+    read_existing_keypair(Path::new(target.identity.as_deref().ok_or_else(missing)?))
+}
+
+/// The service's folder in agave's ledger folder, for its lock and its record of sent notifications.
+const FOLDER: &str = "tandem-fallback";

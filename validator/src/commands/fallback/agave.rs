@@ -1,0 +1,236 @@
+//! Connects the fallback service to a real agave: its admin socket, its JSON-RPC and the files in its ledger folder.
+
+use {
+    super::{
+        chain::ChainReader,
+        process::{StartFlags, identify},
+    },
+    serde::Deserialize,
+    serde_json::{Value, json},
+    std::{
+        fmt::Display,
+        fs, io,
+        net::SocketAddr,
+        os::unix::net::UnixStream,
+        path::{Path, PathBuf},
+        time::{Duration, Instant},
+    },
+    tandem_admin::{client::AdminClient, socket_path},
+    tandem_bls::{VoteHistory, history_file_name},
+    tandem_coordination::{fallback::AgaveProcess, hints::printable},
+    tandem_env::{MonotonicClock, exit::Failure, limits, sync_folder, wall_clock, write_durably},
+    tandem_fallback::{AgaveStatus, FallbackIo},
+    tandem_fence::tower::StoredTower,
+    tandem_identity::signed_history,
+    tandem_tower_storage::VoteFile,
+    tandem_types::{Hash, Keypair, MonoTime, Pubkey, Signer, UnixMillis},
+    tandem_wire::tower_file,
+};
+
+/// The settings that agave must share with the pair.
+pub struct Expected {
+    pub genesis_hash: Hash,
+    pub vote_account: Pubkey,
+    /// The voters to require if agave cannot show the vote account's own.
+    pub voters: Vec<Pubkey>,
+}
+
+pub struct Agave {
+    ledger: PathBuf,
+    /// The folder of the tower file, as of the last run of agave that this process has seen.
+    tower_folder: PathBuf,
+    keypair: Keypair,
+    expected: Expected,
+    clock: MonotonicClock,
+    run: Option<Run>,
+}
+
+/// The facts about one run of agave that are not asked for in every step.
+struct Run {
+    process: AgaveProcess,
+    chain: ChainReader,
+    version: String,
+    genesis_hash: String,
+    /// The time of the last review of agave's health and keys, with its lag and any mistake that it has found.
+    review: Option<(Instant, u64, Option<String>)>,
+}
+
+#[derive(Deserialize)]
+struct ContactInfo {
+    id: String,
+    shred_version: u16,
+}
+
+impl Agave {
+    /// Prepares to watch the agave of the folder `ledger`. `keypair` is the staked identity.
+    pub fn new(ledger: PathBuf, keypair: Keypair, expected: Expected) -> Self {
+        Self { tower_folder: ledger.clone(), ledger, keypair, expected, clock: MonotonicClock::start(), run: None }
+    }
+
+    /// Connects to the admin socket. All calls on that connection reach the returned process.
+    fn connect(&self, timeout: Duration) -> Result<(AdminClient, AgaveProcess), String> {
+        let mut admin = AdminClient::connect_within(&self.ledger, timeout).map_err(silent)?;
+        let pid = admin.call("pid", json!([])).map_err(silent)?;
+        let hidden = || format!("agave's process {pid} is not visible; run this service as its user, in its container");
+        Ok((admin, identify(pid).ok().flatten().ok_or_else(hidden)?))
+    }
+
+    fn meet(&self, admin: &mut AdminClient, process: AgaveProcess) -> Result<Run, String> {
+        if is_starting(admin)? {
+            return Err("agave is starting; wait until it has caught up".into());
+        }
+        let address: Option<SocketAddr> = admin.call("rpcAddress", json!([])).map_err(silent)?;
+        let address = address.ok_or("agave has no JSON-RPC; start it with --rpc-port and --private-rpc")?;
+        let chain = ChainReader::new(address, &self.keypair.pubkey(), &self.expected.vote_account);
+        let version = printable(chain.call::<Value>("getVersion", json!([]))?["solana-core"].as_str().unwrap_or("?"));
+        Ok(Run { process, version, genesis_hash: chain.call("getGenesisHash", json!([]))?, chain, review: None })
+    }
+
+    fn change_identity(&self, process: AgaveProcess, keypair: &Keypair, requires: [bool; 2]) -> Result<(), String> {
+        let (mut admin, found) = self.connect(SET_IDENTITY_TIMEOUT)?;
+        if found != process {
+            return Err("agave has restarted; wait until it has caught up".into());
+        }
+        let flags = requires.map(|flag| if flag { "true" } else { "false" });
+        admin.call_with_key("setIdentityFromBytes", keypair, &flags).map_err(|failure| {
+            format!("agave has not taken identity {} ({}); see agave's log", keypair.pubkey(), printable(&failure.what))
+        })
+    }
+
+    /// Returns the paths of the vote history and of the tower.
+    fn paths(&self) -> [PathBuf; 2] {
+        let identity = self.keypair.pubkey();
+        [self.ledger.join(history_file_name(&identity)), self.tower_folder.join(tower_file::file_name(&identity))]
+    }
+}
+
+impl Run {
+    /// Returns the reason why this agave's votes would not count. Without the voter's key, it would take the identity
+    /// and cast nothing.
+    fn find_mistake(&self, admin: &mut AdminClient, flags: &StartFlags, expected: &Expected) -> Option<String> {
+        let Expected { genesis_hash, vote_account, voters } = expected;
+        if self.genesis_hash != genesis_hash.to_string() {
+            return Some(format!("agave is on another cluster than that of genesis {genesis_hash}; correct its flags"));
+        } else if flags.addresses("--vote-account") != [*vote_account] {
+            return Some(format!("agave votes for another account; start it with --vote-account {vote_account}"));
+        }
+        let status = admin.call::<Value>("validatorAdmissionTicketStatus", json!([])).unwrap_or_default();
+        let held = if status["voting_enabled"] == false { Vec::new() } else { flags.addresses("--authorized-voter") };
+        let needed = self.chain.authorized_voter().map_or_else(|| voters.clone(), |voter| vec![voter]);
+        let missing = needed.into_iter().find(|voter| !held.contains(voter))?;
+        Some(format!("agave lacks the voter's key {missing}; start it with that keypair file as --authorized-voter"))
+    }
+}
+
+impl FallbackIo for Agave {
+    fn now(&mut self) -> MonoTime {
+        self.clock.now()
+    }
+
+    fn wall_clock(&mut self) -> UnixMillis {
+        wall_clock()
+    }
+
+    fn agave(&mut self) -> Result<AgaveStatus, String> {
+        let (mut admin, process) = self.connect(QUERY_TIMEOUT)?;
+        let (flags, identity) = (StartFlags::of(process.pid), self.keypair.pubkey());
+        let known = self.run.take().filter(|run| run.process == process);
+        let run = known.map_or_else(|| self.meet(&mut admin, process), Ok)?;
+        let run = self.run.insert(run);
+        let chain = run.chain.read()?;
+        let review = run.review.take().filter(|(at, ..)| at.elapsed() < REVIEW_EVERY).unwrap_or_else(|| {
+            let lag = run.chain.slots_behind();
+            let unknown = || lag.is_none().then(|| "agave does not know the cluster's tip; see agave's log".to_owned());
+            (Instant::now(), lag.unwrap_or(0), run.find_mistake(&mut admin, &flags, &self.expected).or_else(unknown))
+        });
+        let (_, slots_behind, mistake) = run.review.insert(review).clone();
+        // This answer also shows that all of the above was about the same process.
+        let contact: ContactInfo = admin.call("contactInfo", json!([])).map_err(silent)?;
+        self.tower_folder = flags.tower_folder().unwrap_or_else(|| self.ledger.clone());
+        Ok(AgaveStatus {
+            process,
+            version: run.version.clone(),
+            shred_version: contact.shred_version,
+            has_identity: contact.id == identity.to_string(),
+            may_start_staked: flags.unstaked_identity(&identity).is_none(),
+            misconfiguration: mistake.or(chain.misconfiguration),
+            slots_behind,
+            ..chain
+        })
+    }
+
+    fn is_down(&mut self, process: AgaveProcess) -> bool {
+        use io::ErrorKind::{ConnectionRefused, NotFound};
+        // agave refuses `setIdentity` until it has started.
+        let starts_unstaked = |(mut admin, next): (AdminClient, AgaveProcess)| {
+            let has_unstaked_key = StartFlags::of(next.pid).unstaked_identity(&self.keypair.pubkey()).is_some();
+            has_unstaked_key && is_starting(&mut admin) == Ok(true)
+        };
+        let socket = || UnixStream::connect(socket_path(&self.ledger)).map_err(|error| error.kind());
+        identify(process.pid).is_ok_and(|found| found != Some(process))
+            && (matches!(socket(), Err(ConnectionRefused | NotFound))
+                || self.connect(QUERY_TIMEOUT).is_ok_and(starts_unstaked))
+    }
+
+    fn read_file(&mut self) -> Result<Option<VoteFile>, String> {
+        let (paths, identity) = (self.paths(), self.keypair.pubkey());
+        let Some(path) = paths.iter().find(|path| path.is_file()) else { return Ok(None) };
+        let damaged =
+            |error: &dyn Display| format!("{} is unusable ({error}); run `validator pair return`", path.display());
+        let bytes = limits::read_file(path, FILE_BYTES_MAX).map_err(|error| damaged(&error))?;
+        Ok(Some(match *path == paths[0] {
+            true => VoteFile::History(VoteHistory::read(&bytes, &identity).map_err(|error| damaged(&error))?),
+            false => VoteFile::Tower(Box::new(StoredTower::decode(bytes, &identity).map_err(|error| damaged(&error))?)),
+        }))
+    }
+
+    fn write_file(&mut self, file: &VoteFile) -> Result<(), String> {
+        let [history_path, tower_path] = self.paths();
+        let (path, bytes) = match file {
+            VoteFile::History(history) => (history_path, signed_history(&self.keypair, history)),
+            VoteFile::Tower(tower) => (tower_path, tower.bytes().to_vec()),
+        };
+        write_durably(&path, &bytes).map_err(|error| unwritable(&path, error))
+    }
+
+    fn set_files_aside(&mut self) -> Result<(), String> {
+        for path in self.paths() {
+            match fs::rename(&path, path.with_extension("bin.superseded")) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(unwritable(&path, error)),
+                Ok(()) => sync_folder(path.parent().unwrap_or(&path)).map_err(|error| unwritable(&path, error))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn set_identity(&mut self, process: AgaveProcess, file: &VoteFile) -> Result<(), String> {
+        // Unless it is required, agave silently replaces a file that it cannot load with an empty history.
+        self.change_identity(process, &self.keypair, [matches!(file, VoteFile::Tower(_)), true])
+    }
+
+    fn step_down(&mut self, process: AgaveProcess) -> Result<(), String> {
+        let unstaked = StartFlags::of(process.pid).unstaked_identity(&self.keypair.pubkey());
+        self.change_identity(process, &unstaked.ok_or("agave's unstaked keypair is gone; restore it")?, [false; 2])
+    }
+}
+
+/// Returns true until agave accepts `setIdentity`, which it does from the same moment as `contactInfo`.
+fn is_starting(admin: &mut AdminClient) -> Result<bool, String> {
+    let progress: Value = admin.call("startProgress", json!([])).map_err(silent)?;
+    Ok(progress != "Running" && admin.call::<Value>("contactInfo", json!([])).is_err())
+}
+
+fn silent(failure: Failure) -> String {
+    format!("agave does not answer ({}); start it, or see its log", printable(&failure.what))
+}
+
+fn unwritable(path: &Path, error: impl Display) -> String {
+    format!("{} cannot be changed ({error}); check the disk, and run this service as agave's user", path.display())
+}
+
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const SET_IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
+const REVIEW_EVERY: Duration = Duration::from_secs(2);
+/// A vote history reaches 20 MB after 1,000 slots without finality.
+const FILE_BYTES_MAX: u64 = 64 << 20;

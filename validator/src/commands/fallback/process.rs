@@ -1,0 +1,113 @@
+//! Reads from /proc which run of agave a pid belongs to, and the flags with which it was started.
+
+use {
+    std::{
+        ffi::OsStr,
+        fs, io,
+        os::unix::ffi::OsStrExt,
+        path::{Path, PathBuf},
+    },
+    tandem_coordination::fallback::AgaveProcess,
+    tandem_identity::read_keypair_file,
+    tandem_types::{Keypair, Pubkey, Signer},
+};
+
+/// Returns the run of the process `pid`, or `None` if no thread of such a process is left.
+pub fn identify(pid: u32) -> io::Result<Option<AgaveProcess>> {
+    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?.replace('-', "");
+    let stat = match fs::read(format!("/proc/{pid}/stat")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        other => String::from_utf8_lossy(&other?).into_owned(),
+    };
+    // The program's name can contain anything. The fields after it begin with number 3 of proc_pid_stat(5).
+    let field = |number: usize| stat.rsplit(')').next()?.split_whitespace().nth(number - 3);
+    let start_id = || Some(u64::from_str_radix(boot_id.get(..12)?, 16).ok()? ^ field(22)?.parse::<u64>().ok()?);
+    let start_id = start_id().ok_or_else(|| io::Error::other("/proc has an unknown format"))?;
+    Ok(((field(3), field(20)) != (Some("Z"), Some("1"))).then_some(AgaveProcess { pid, start_id }))
+}
+
+/// The command line of a running agave. Its key files are read anew each time, because operators swap symbolic links.
+pub struct StartFlags {
+    words: Vec<u8>,
+    folder: PathBuf,
+}
+
+impl StartFlags {
+    /// Reads the command line of process `pid`. One that cannot be read has no flags.
+    pub fn of(pid: u32) -> Self {
+        let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        Self { words, folder: format!("/proc/{pid}/cwd").into() }
+    }
+
+    /// Returns the keypair that agave would have after a restart, unless that is `staked` or cannot be read.
+    pub fn unstaked_identity(&self, staked: &Pubkey) -> Option<Keypair> {
+        let [path] = [self.values("--identity"), self.values("-i")].concat()[..] else { return None };
+        self.keypair(path).filter(|keypair| keypair.pubkey() != *staked)
+    }
+
+    /// Returns the addresses that a flag gives directly or as readable keypair files.
+    pub fn addresses(&self, flag: &str) -> Vec<Pubkey> {
+        let parse = |value: &Path| value.to_str()?.parse().ok();
+        self.values(flag).into_iter().filter_map(|it| parse(it).or_else(|| Some(self.keypair(it)?.pubkey()))).collect()
+    }
+
+    /// Returns the folder of `--tower`, in a form that stays valid after the process has ended.
+    pub fn tower_folder(&self) -> Option<PathBuf> {
+        self.folder.join(self.values("--tower").first()?).canonicalize().ok()
+    }
+
+    fn keypair(&self, path: &Path) -> Option<Keypair> {
+        // Reading a named pipe would wait for ever.
+        read_keypair_file(&Some(self.folder.join(path)).filter(|path| path.is_file())?).ok()
+    }
+
+    /// Returns a flag's values. agave takes several after one `--authorized-voter`, and one after other flags.
+    fn values(&self, flag: &str) -> Vec<&Path> {
+        let (mut values, mut is_value) = (Vec::new(), false);
+        for word in self.words.split(|byte| *byte == 0).filter(|word| !word.is_empty()) {
+            if word.starts_with(b"-") {
+                let rest = word.strip_prefix(flag.as_bytes());
+                is_value = rest == Some(b"");
+                let attached = rest.filter(|_| !is_value && !flag.starts_with("--"));
+                values.extend(rest.and_then(|rest| rest.strip_prefix(b"=")).or(attached));
+            } else if is_value {
+                values.push(word);
+                is_value = flag == "--authorized-voter";
+            }
+        }
+        values.into_iter().map(|value| Path::new(OsStr::from_bytes(value))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, std::process::Command};
+
+    #[test]
+    fn only_a_readable_unstaked_keypair_is_a_safe_start() {
+        let (folder, staked, unstaked) = (tempfile::tempdir().unwrap(), Keypair::new(), Keypair::new());
+        for (name, keypair) in [("staked", &staked), ("unstaked", &unstaked)] {
+            fs::write(folder.path().join(name), format!("{:?}", keypair.to_bytes())).unwrap();
+        }
+        std::os::unix::fs::symlink("staked", folder.path().join("link")).unwrap();
+        let flags = |line: &str| StartFlags { words: line.replace(' ', "\0").into(), folder: folder.path().into() };
+        for line in ["--identity unstaked run", "--identity=unstaked", "-i unstaked", "-iunstaked", "-i=unstaked"] {
+            assert_eq!(flags(line).unstaked_identity(&staked.pubkey()).as_ref(), Some(&unstaked), "{line}");
+        }
+        for line in ["", "-i staked", "-i link", "-i ASK", "-i -", "--identity-x unstaked", "-i unstaked -i staked"] {
+            assert_eq!(flags(line).unstaked_identity(&staked.pubkey()), None, "{line}");
+        }
+        let voters = flags("--authorized-voter link gone unstaked --log staked").addresses("--authorized-voter");
+        assert_eq!(voters, [staked.pubkey(), unstaked.pubkey()]);
+    }
+
+    #[test]
+    fn a_process_keeps_its_id_until_it_has_ended() {
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+        let run = identify(child.id()).unwrap();
+        assert!(run.is_some() && run == identify(child.id()).unwrap());
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_ne!(identify(child.id()).unwrap(), run);
+    }
+}
