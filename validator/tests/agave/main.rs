@@ -3,6 +3,7 @@
 
 mod bam;
 mod block_engine;
+mod fallback;
 mod hot_spare;
 mod long;
 mod test_validator;

@@ -1,0 +1,202 @@
+//! Runs a pair with an agave fallback under load, beside a voter whose chain is the judge.
+
+use {
+    crate::{AGAVE, VALIDATOR, hot_spare::keep_copies},
+    serde_json::Value,
+    std::{
+        collections::BTreeSet,
+        path::PathBuf,
+        process::Command,
+        sync::mpsc::Sender,
+        thread,
+        time::{Duration, Instant},
+    },
+    tandem_audit::{Auditor, RecordKind, read_log},
+    tandem_bls::history_file_name,
+    tandem_env::exit::Failure,
+    tandem_lab::{
+        evidence,
+        harness::{Cluster, ClusterSpec, LIMIT, NodeSpec, PAIR, Process, Signal, Slots, Stake, StandIn, standing_by},
+        load::Load,
+    },
+    tandem_types::Slot,
+};
+
+pub const VOTER: &str = "voter";
+pub const PRIMARY: &str = "primary";
+pub const SECONDARY: &str = "secondary";
+pub const MACHINES: [&str; 2] = [PRIMARY, SECONDARY];
+const PAIR_FLAGS: &str =
+    "--failover auto --failback sticky --on-restart resume --on-identity-loss standby --on-store-loss standby";
+
+pub struct Rig {
+    pub service: Option<Process>,
+    pub load: Option<Load>,
+    pub cluster: Cluster,
+    store_flags: Vec<String>,
+    receiver: StandIn,
+    _copy_guard: Sender<()>,
+}
+
+/// A way in which both Tandem machines fail together.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Outage {
+    Hang,
+    /// Each process is killed soon after its start.
+    CrashLoop,
+}
+
+impl Rig {
+    /// Starts the cluster and the service. `adjust` can change the spec once it has its nodes.
+    pub fn start(spec: ClusterSpec, adjust: impl FnOnce(ClusterSpec) -> ClusterSpec) -> Result<Self, Failure> {
+        let agave = NodeSpec::standby(AGAVE, PAIR).agave().etcd().log_filter("solana_core::block_creation_loop=info");
+        // With one voter, the failed pair would be the root of every Turbine tree, and agave would get no shreds.
+        let spec = spec.voter(VOTER, Stake::percent(45)).voter("second-voter", Stake::percent(45));
+        let spec = spec.pair(Stake::percent(10)).pair_flags(PAIR_FLAGS);
+        let mut cluster = adjust(spec.node(agave)).prepare()?;
+        let store_flags = std::mem::take(&mut cluster.node_mut(AGAVE).store_flags);
+        cluster.start_all()?;
+        let file = cluster.node(AGAVE).ledger.join(history_file_name(&cluster.pair_identity));
+        let mut rig = Self {
+            service: None,
+            load: Some(Load::start(cluster.rpc(VOTER), 20)?),
+            store_flags,
+            receiver: StandIn::start([127, 0, 0, 1].into())?,
+            _copy_guard: keep_copies(file, cluster.evidence_folder(PAIR)),
+            cluster,
+        };
+        rig.restart_service().map(|()| rig)
+    }
+
+    /// Kills the service if it runs, and starts it.
+    pub fn restart_service(&mut self) -> Result<(), Failure> {
+        self.service.take().iter_mut().for_each(Process::kill);
+        let (mut command, cluster) = (Command::new(VALIDATOR), &self.cluster);
+        command.env_clear().arg("--ledger").arg(&cluster.node(AGAVE).ledger).arg("fallback").args(&self.store_flags);
+        command.args(["--vote-account", &cluster.vote_account.to_string(), "--notify-webhook", &self.receiver.url()]);
+        command.arg("--identity").arg(cluster.key_path("validator-keypair"));
+        self.service = Some(Process::spawn("the fallback", command, &cluster.dir.join("fallback.log"))?);
+        Ok(())
+    }
+
+    /// Returns the path of the identity's vote history in agave's ledger folder.
+    pub fn vote_file(&self) -> PathBuf {
+        self.cluster.node(AGAVE).ledger.join(history_file_name(&self.cluster.pair_identity))
+    }
+
+    /// Adds a machine's flags for the vote store to a command.
+    pub fn with_store(&self, machine: &str, line: &str) -> String {
+        format!("{line} --identity @validator-keypair.json {}", self.cluster.node(machine).store_flags.join(" "))
+    }
+
+    /// Waits until the output of `fallback status` is as wanted, and returns it.
+    pub fn wait_for_status(&mut self, what: &str, wanted: impl Fn(&Value) -> bool) -> Result<Value, Failure> {
+        let line = self.with_store(PRIMARY, "fallback status");
+        self.cluster.until(what, |cluster| match cluster.json(VOTER, &line)? {
+            status if wanted(&status) => Ok(Some(status)),
+            status => {
+                thread::sleep(Duration::from_millis(300));
+                Err(Failure::failed(status))
+            }
+        })
+    }
+
+    /// Waits until Tandem's votes count, and agave would take over.
+    pub fn wait_until_armed(&mut self) -> Result<(), Failure> {
+        let is_armed =
+            |it: &Value| it["seal"].is_null() && it["service"]["activity"].to_string().contains("would take");
+        self.wait_for_status("agave would take over", is_armed)?;
+        self.cluster.wait_for_counted_vote(PRIMARY, Slots(200))
+    }
+
+    /// Waits for a notification with this text.
+    pub fn wait_for_page(&mut self, text: &str) -> Result<(), Failure> {
+        let has_come = || self.receiver.take().iter().any(|message| message.json.to_string().contains(text));
+        self.cluster.until("the operator is paged", |_| Ok(has_come().then_some(())))
+    }
+
+    /// Stops both machines until agave's vote counts, and returns how long that took. Then they stand by again.
+    pub fn fail(&mut self, outage: Outage) -> Result<Duration, Failure> {
+        self.wait_until_armed()?;
+        let began = Instant::now();
+        MACHINES.into_iter().for_each(|machine| self.cluster.signal(machine, Signal::STOP));
+        // The pair can have voted to skip two windows past the tip.
+        let last_own = self.cluster.node(VOTER).tip()? + 8;
+        while self.last_vote()? <= last_own {
+            assert!(began.elapsed() < LIMIT, "{}", self.service.as_ref().unwrap().log_tail(20));
+            if outage == Outage::CrashLoop {
+                self.restart_machines()?;
+                thread::sleep(Duration::from_millis(150));
+                MACHINES.into_iter().for_each(|machine| self.cluster.kill(machine));
+            }
+            thread::sleep(Duration::from_millis(250));
+        }
+        let took = began.elapsed();
+        self.wait_for_status("agave votes", |status| status["seal"]["phase"] == "voting")?;
+        match outage {
+            Outage::Hang => MACHINES.into_iter().for_each(|machine| self.cluster.signal(machine, Signal::CONT)),
+            Outage::CrashLoop => self.restart_machines()?,
+        }
+        MACHINES.into_iter().try_for_each(|machine| self.cluster.wait(machine, "caught up", standing_by).map(drop))?;
+        Ok(took)
+    }
+
+    /// Kills both Tandem machines if they run, and starts them.
+    pub fn restart_machines(&mut self) -> Result<(), Failure> {
+        MACHINES.into_iter().for_each(|machine| self.cluster.kill(machine));
+        MACHINES.into_iter().try_for_each(|machine| self.cluster.start(machine))
+    }
+
+    /// Returns the identity's last vote on the voter's chain.
+    pub fn last_vote(&self) -> Result<Slot, Failure> {
+        Ok(self.cluster.vote_account_of(PRIMARY)?["lastVote"].as_u64().unwrap_or(0))
+    }
+
+    /// Runs `fallback leave`, and waits until agave's votes count.
+    pub fn leave(&mut self) -> Result<(), Failure> {
+        self.wait_for_status("agave is fit", |status| status["service"]["objection"].is_null())?;
+        let status = self.cluster.json(PRIMARY, &self.with_store(PRIMARY, "fallback leave"))?;
+        assert!(status["seal"]["last_vote"].as_u64() < Some(self.last_vote()?), "{status}");
+        Ok(())
+    }
+
+    /// Runs `fallback return` on a machine, and waits until its votes count.
+    pub fn bring_back(&mut self, machine: &str) -> Result<(), Failure> {
+        self.cluster.wait(machine, "caught up", standing_by)?;
+        assert_eq!(self.cluster.json(machine, &self.with_store(machine, "fallback return"))?["role"], "ACTIVE");
+        self.cluster.wait_for_counted_vote(machine, Slots(200))
+    }
+
+    /// Stops the cluster, and audits the votes and blocks of both clients.
+    pub fn finish(self) -> Result<(), Failure> {
+        self.finish_below(Slot::MAX)
+    }
+
+    /// Finishes the test, but compares bank hashes only below `slot`.
+    pub fn finish_below(self, slot: Slot) -> Result<(), Failure> {
+        let Self { cluster, load, .. } = self;
+        if let Some(transfers) = load.map(|load| load.finish(LIMIT, |_, _| {})) {
+            assert_eq!(evidence::breaches(&cluster.audit()?, &transfers), [] as [String; 0]);
+        }
+        assert_eq!(cluster.node(VOTER).counter("tandem_conflicting_votes_received_total")?, 0);
+
+        // The voter's ledger has agave's shreds and Tower votes, and agave's log also has the blocks that it gave up.
+        let (mut judge, mut of_tandem) =
+            (Auditor::of_identities(vec![cluster.pair_identity.to_bytes()]), BTreeSet::new());
+        for records in MACHINES.map(|machine| read_log(&cluster.node(machine).release_log).unwrap()) {
+            let shreds = records.iter().filter(|record| record.kind == RecordKind::Shred);
+            of_tandem.extend(shreds.map(|shred| Slot::from_le_bytes(shred.bytes[SHRED_SLOT].try_into().unwrap())));
+            judge.add_machine(records);
+        }
+        judge.add_path(&cluster.node(VOTER).ledger).map_err(Failure::failed)?;
+        let (verdict, log) = (judge.verdict(), cluster.node(AGAVE).read_log());
+        let slot_of = |line: &str| line.split_once("new fork:")?.1.split(' ').next()?.parse::<Slot>().ok();
+        let of_agave = BTreeSet::from_iter(log.lines().filter(|line| line.contains("(leader)")).filter_map(slot_of));
+        assert!(verdict.clean() && of_agave.is_disjoint(&of_tandem), "{verdict:?} {of_agave:?} {of_tandem:?}");
+        assert!(!log.contains("panicked"), "agave has panicked");
+        println!("agave has begun {} blocks and Tandem {}, never for the same slot", of_agave.len(), of_tandem.len());
+        cluster.finish_below(slot)
+    }
+}
+
+const SHRED_SLOT: std::ops::Range<usize> = 65..73;
