@@ -54,4 +54,4 @@ pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(120);
 /// These slots leave time to find a gap between leader windows.
 const GATE_LEAD_SLOTS: u64 = 150;
 /// The lost agave is assumed to have been no further ahead of the surviving node.
-const SLOTS_AHEAD_MAX: u64 = 32;
+pub const SLOTS_AHEAD_MAX: u64 = 32;

@@ -5,7 +5,7 @@ mod rig;
 
 use {
     crate::{AGAVE, spec},
-    rig::{MACHINES, Outage, PRIMARY, Rig, SECONDARY},
+    rig::{Outage, PRIMARY, Rig, SECONDARY},
     std::fs,
     tandem_env::exit::{Failure, Status},
     tandem_lab::harness::Signal,
@@ -24,11 +24,12 @@ fn agave_takes_over_from_a_hung_pair_and_the_identity_returns() -> Result<(), Fa
         rig.cluster.fails(PRIMARY, &line, refused, &["pair return"])?;
     }
     rig.restart_service()?;
+    rig.wait_for_block()?;
     rig.bring_back(SECONDARY)?;
     assert!(!rig.vote_file().exists(), "agave must refuse the identity now");
 
     rig.leave()?;
-    rig.bring_back(MACHINES[0])?;
+    rig.bring_back(PRIMARY)?;
     rig.finish()
 }
 

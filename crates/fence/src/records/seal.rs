@@ -8,7 +8,7 @@ use super::AccountRecord;
 pub enum Seal {
     /// The seal of `vote-history export --seal`.
     Export = 4,
-    /// The seal of `validator fallback`. It differs because an older `vote-history unseal` lifts any seal that it reads.
+    /// The seal of `validator fallback`. It differs because an older version lifts any seal that it can read.
     Fallback = 5,
 }
 

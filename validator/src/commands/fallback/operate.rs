@@ -81,6 +81,7 @@ pub fn bring_back(
         let node = check_ready(&mut admin, &store, &report)?;
         let is_agave_reachable = report.running_service().is_ok_and(|service| service.has_identity);
         if stays_off && !is_agave_reachable {
+            wait_for_slot(&mut admin, node.tip + operator::SLOTS_AHEAD_MAX)?;
             let chain = (node.tip, last_vote_on_chain(&mut admin, &node)?);
             operator::return_without_agave(&mut store, chain, node.standing.is_some(), wall_clock())
                 .map_err(|reason| Failure::refused(reason).remedy("make sure that agave is off, and repeat this"))?;
@@ -115,6 +116,20 @@ fn check_ready(admin: &mut AdminClient, store: &VoteStore, report: &Report) -> R
     } else {
         Ok(node)
     }
+}
+
+/// Waits until the slots that are given up have passed. An owner would otherwise be blamed for not voting in them.
+fn wait_for_slot(admin: &mut AdminClient, slot: Slot) -> Result<(), Failure> {
+    eprintln!("listening for votes of agave until slot {slot}");
+    let began = Instant::now();
+    while admin.call::<NodeStatus>("tandemStatus", json!([]))?.tip < slot {
+        if began.elapsed() >= operator::REQUEST_TIME_MAX {
+            return Err(Failure::refused("the cluster is halted, so agave's last votes cannot be outlasted")
+                .remedy("bring agave's machine back, or repeat this once the cluster goes on"));
+        }
+        thread::sleep(10 * POLL_EVERY);
+    }
+    Ok(())
 }
 
 fn last_vote_on_chain(admin: &mut AdminClient, node: &NodeStatus) -> Result<Option<Slot>, Failure> {

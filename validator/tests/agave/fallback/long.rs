@@ -6,7 +6,7 @@ mod restraint;
 use {
     super::rig::{MACHINES, Outage, PRIMARY, Rig, VOTER},
     crate::{number, spec},
-    std::time::Duration,
+    std::time::{Duration, UNIX_EPOCH},
     tandem_audit::{RecordKind, read_log},
     tandem_env::{
         exit::{Failure, Status},
@@ -51,6 +51,19 @@ fn cost_since(rig: &Rig, from: Slot) -> Result<(Duration, Vec<Slot>), Failure> {
     Ok((SLOT_TIME * longest.unwrap_or(0) as u32, counts.leader_slots_lost))
 }
 
+/// Returns the times at which the Tandem machines have sent votes, in nanoseconds.
+fn vote_times(rig: &Rig) -> impl Iterator<Item = u64> {
+    let sent = MACHINES.into_iter().flat_map(|machine| read_log(&rig.cluster.node(machine).release_log).unwrap());
+    sent.filter(|record| record.kind == RecordKind::AlpenglowVote).map(|record| record.unix_nanos)
+}
+
+/// Returns the time from agave's last vote to Tandem's first. The chain shows less, because late votes still count.
+fn silence_of_return(rig: &Rig) -> Duration {
+    let written = rig.vote_file().with_extension("bin.superseded").metadata().unwrap().modified().unwrap();
+    let last = written.duration_since(UNIX_EPOCH).unwrap();
+    vote_times(rig).filter_map(|nanos| Duration::from_nanos(nanos).checked_sub(last)).min().unwrap()
+}
+
 fn both_machines_fail(place: fn(ClusterSpec) -> ClusterSpec) -> Result<(), Failure> {
     let (mut rig, mut is_met) = (Rig::start(spec(), place)?, true);
     for outage in [Outage::CrashLoop, Outage::Hang] {
@@ -91,9 +104,7 @@ fn unknown_gate(place: fn(ClusterSpec) -> ClusterSpec) -> Result<(), Failure> {
         let after = Some(rig.cluster.node(VOTER).tip()? + 8);
         let has_voted = |account: serde_json::Value| (account["lastVote"].as_u64() > after).then(unix_nanos);
         let counted_at = rig.cluster.until("agave's vote counts", |it| it.vote_account_of(PRIMARY).map(has_voted))?;
-        let sent = MACHINES.into_iter().flat_map(|machine| read_log(&rig.cluster.node(machine).release_log).unwrap());
-        let last_at = sent.filter(|it| it.kind == RecordKind::AlpenglowVote).map(|it| it.unix_nanos).max().unwrap();
-        times.push(Duration::from_nanos(counted_at - last_at));
+        times.push(Duration::from_nanos(counted_at - vote_times(&rig).max().unwrap()));
         rig.finish_below(BOUNDARY)?;
     }
     assert!(report("an unknown gate", times, TAKEOVER_MAX));
@@ -129,13 +140,16 @@ fn agave_votes_through_a_gate_that_is_known_to_be_missing() -> Result<(), Failur
 fn leave_and_return(place: fn(ClusterSpec) -> ClusterSpec) -> Result<(), Failure> {
     let (mut rig, mut pauses, mut lost) = (Rig::start(spec(), place)?, [Vec::new(), Vec::new()], Vec::new());
     rig.wait_until_armed()?;
+    let mut silences = Vec::new();
     for step in 0..2 * rounds() {
         let from = rig.cluster.node(VOTER).tip()?.saturating_sub(8);
         if step % 2 == 0 { rig.leave() } else { rig.bring_back(MACHINES[step / 2 % 2]) }?;
         let cost = cost_since(&rig, from)?;
         pauses[step % 2].push(cost.0);
         lost.extend(cost.1);
+        silences.extend((step % 2 == 1).then(|| silence_of_return(&rig)));
     }
+    report("return, between the votes as sent", silences, PAUSE_MAX);
     let [leaves, returns] = pauses;
     assert!(report("leave", leaves, PAUSE_MAX) & report("return", returns, PAUSE_MAX) && lost.is_empty(), "{lost:?}");
     rig.finish()

@@ -109,6 +109,15 @@ impl Rig {
         self.cluster.wait_for_counted_vote(PRIMARY, Slots(200))
     }
 
+    /// Waits until a block that agave has made under the identity is finalized.
+    pub fn wait_for_block(&mut self) -> Result<(), Failure> {
+        let from = self.wait_for_status("there is a status", |_| true)?["seal"]["last_vote"].as_u64().unwrap() + 1;
+        self.cluster.until("a block of agave is finalized", |cluster| {
+            let counts = cluster.observer(VOTER).count(from..cluster.node(VOTER).tip()?)?;
+            Ok((counts.blocks_made() > 0).then_some(()))
+        })
+    }
+
     /// Waits for a notification with this text.
     pub fn wait_for_page(&mut self, text: &str) -> Result<(), Failure> {
         let has_come = || self.receiver.take().iter().any(|message| message.json.to_string().contains(text));
