@@ -11,7 +11,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The vote account {{ $labels.vote_account }} is not voting"
-          remedy: "validator doctor gives the cause; if the standby is ready, run validator set-identity on it"
+          remedy: "validator doctor gives the cause; if the standby is ready, run validator set-identity on it, or validator pair return if agave has the identity"
       - alert: TandemNotMakingBlocks
         expr: |
           max by (vote_account) (tandem_health_check{check="blocks"}
@@ -19,7 +19,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The validator of {{ $labels.vote_account }} is losing its blocks"
-          remedy: "validator doctor gives the cause; if the standby is ready, run validator set-identity on it"
+          remedy: "validator doctor gives the cause; if the standby is ready, run validator set-identity on it, or validator pair return if agave has the identity"
       - alert: TandemStandbyNotReady
         expr: |
           max by (vote_account) (tandem_health_check{check="standby"}
@@ -46,8 +46,16 @@ groups:
         annotations:
           summary: "The check {{ $labels.check }} of {{ $labels.vote_account }} is yellow"
           remedy: "validator doctor on either machine gives the cause and the fix"
+      - alert: TandemWithAgave
+        expr: max by (vote_account) (tandem_fallback_sealed * on (instance) group_left (vote_account) tandem_node_info) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The identity of {{ $labels.vote_account }} is with the agave fallback"
+          remedy: "validator pair explain says why; validator pair return brings it back"
       - alert: TandemNobodyVotes
-        expr: sum by (vote_account) (tandem_role{state="ACTIVE"} * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 0
+        expr: |
+          sum by (vote_account) (tandem_role{state="ACTIVE"} * on (instance) group_left (vote_account) tandem_node_info{vote_account!=""}) == 0
+          unless on (vote_account) (tandem_node_info and on (instance) tandem_fallback_sealed == 1)
         for: 1m
         labels: { severity: critical }
         annotations:

@@ -280,3 +280,16 @@ tests:
         exp_samples:
           - { labels: '{alertname="TandemDiskNearlyFull", disk="accounts"}', value: 1 }
           - { labels: '{alertname="TandemDiskFillsUp", disk="etcd"}', value: 1 }
+  - name: two machines that stand by behind agave are one warning, and no outage
+    interval: 1m
+    input_series:
+      - { series: 'tandem_node_info{instance="a", vote_account="V"}', values: '1x9' }
+      - { series: 'tandem_role{instance="a", state="ACTIVE"}', values: '0x9' }
+      - { series: 'tandem_fallback_sealed{instance="a"}', values: '1x4 0x4' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS)
+        eval_time: 3m
+        exp_samples: [{ labels: '{alertname="TandemWithAgave"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS)
+        eval_time: 8m
+        exp_samples: [{ labels: '{alertname="TandemNobodyVotes"}', value: 1 }]

@@ -14,6 +14,7 @@ use {
     std::{collections::VecDeque, time::Duration},
     tandem_coordination::{
         activity::PairActivity,
+        fallback::WITH_AGAVE,
         hints::{PresenceRecord, SharedHealth},
     },
     tandem_fence::records::OwnerRecord,
@@ -22,7 +23,7 @@ use {
         AbsentMachine, NodeStatus,
         check::Check,
         health::{
-            Delivery, Health, OtherDeliveries, OwnerReport, START_MAX,
+            Delivery, FallbackReport, Health, OtherDeliveries, OwnerReport, START_MAX,
             evidence::{Chain, Evidence, LeaderSlot, Obstacle, Owner, PastTime, Standby},
             judge,
         },
@@ -72,6 +73,7 @@ pub struct HealthWatch {
     owner: Option<OwnerReport>,
     other_deliveries: Option<OtherDeliveries>,
     has_caught_up_standby: bool,
+    fallback: Option<FallbackReport>,
 }
 
 /// The number of the validator's latest leader slots that are kept for the health checks.
@@ -124,6 +126,12 @@ impl HealthWatch {
         self.owner.clone()
     }
 
+    /// Adds the pair's agave fallback to a status. The role machine treats its seal as a quarantine, but it is no damage.
+    pub fn add_fallback(&self, node: &mut NodeStatus) {
+        node.fallback.clone_from(&self.fallback);
+        node.quarantine.take_if(|reason| reason == WITH_AGAVE);
+    }
+
     /// Returns the health data that this machine publishes in etcd for its failover peers.
     pub fn shared(&self) -> Option<SharedHealth> {
         serde_json::to_value(&self.report).ok()
@@ -159,10 +167,14 @@ impl HealthWatch {
         let claim = pulse.and_then(|pulse| pulse.owner.as_ref()).map(|owner| &owner.value);
         let claim = claim.filter(|claim| !claim.released);
         let name = self.owner_name(&seen, claim);
-        let owner = match name {
-            Some(name) => self.owner_state(name, &seen),
-            None if pulse.is_some() => Owner::Vacant,
-            None => Owner::Unknown,
+        self.fallback = pulse.map_or(self.fallback.take(), FallbackReport::of);
+        let agave = self.fallback.as_ref().filter(|fallback| fallback.is_sealed() && node.term.is_none());
+        let owner = match (name, agave) {
+            // agave writes no heartbeat, so only the chain shows whether it votes.
+            (Some(_), Some(agave)) => Owner::Active { host: agave.name.clone(), is_here: false, problems: Vec::new() },
+            (Some(name), None) => self.owner_state(name, &seen),
+            (None, _) if pulse.is_some() => Owner::Vacant,
+            (None, _) => Owner::Unknown,
         };
         self.note_owner(&owner, &seen, claim);
         let votes = seen.votes.summary(self.owner_since);
@@ -196,7 +208,8 @@ impl HealthWatch {
             stranded: Problem::find(&node.problems, &[ProblemKind::CannotCatchUp, ProblemKind::WrongShredVersion])
                 .cloned(),
             duplicate: node.twin.as_ref().map(|twin| twin.reason.clone()),
-            quarantine: node.quarantine.clone(),
+            quarantine: node.quarantine.clone().filter(|reason| reason != WITH_AGAVE),
+            fallback: self.fallback.clone(),
             machine_checks,
         }
     }

@@ -68,6 +68,9 @@ pub struct MachineLine {
     /// Whether the machine would miss votes or blocks if it held the staked identity.
     #[serde(default)]
     pub is_unfit: bool,
+    /// Whether this is the pair's agave fallback. The version and the slot are then agave's.
+    #[serde(default)]
+    pub is_fallback: bool,
 }
 
 /// Returns a machine's version and commit for people, as "version 0.2.0 (0123456789)".
@@ -181,6 +184,7 @@ impl PairReport {
                 absent_since_unix_ms: None,
                 problems: reported.summary().into_iter().collect(),
                 is_unfit: reported.is_unfit,
+                is_fallback: false,
             })
             .collect();
         let line = |host: &str, is_here, role: &str, identity: &str, tip, version| MachineLine {
@@ -197,6 +201,7 @@ impl PairReport {
             absent_since_unix_ms: None,
             problems: Vec::new(),
             is_unfit: false,
+            is_fallback: false,
         };
         if !machines.iter().any(|machine| machine.is_here) {
             let here = line("this machine", true, &node.role, &node.identity, Some(node.tip), node.version.clone());
@@ -211,7 +216,9 @@ impl PairReport {
                 });
             }
         }
+        let fallback = self.store.as_ref().and_then(|store| store.fallback.as_ref());
         if let Some((owner, store)) = owner.zip(self.store.as_ref())
+            && fallback.is_none_or(|fallback| !fallback.is_sealed())
             && !machines.iter().any(|machine| machine.host == owner.host)
         {
             machines.push(line(&owner.host, false, "SILENT", &store.identity, None, Some(owner.version.clone())));
@@ -225,6 +232,13 @@ impl PairReport {
             here.problems = own.iter().map(|problem| format!("{}; {}", problem.what, problem.remedy)).collect();
         }
         machines.sort_by(|one, other| other.is_here.cmp(&one.is_here).then_with(|| one.host.cmp(&other.host)));
+        machines.extend(fallback.map(|fallback| MachineLine {
+            caught_up: fallback.agave_slots_behind.is_some_and(|slots| slots <= AGAVE_BEHIND_MAX),
+            auto: fallback.is_running.then(|| fallback.activity.clone()),
+            problems: fallback.problem.iter().cloned().collect(),
+            is_fallback: true,
+            ..line(&fallback.name, false, fallback.role(), "", fallback.agave_slot, fallback.agave_version.clone())
+        }));
         machines
     }
 
@@ -249,6 +263,8 @@ impl PairReport {
 
 const FRESH_FOR: Duration = Duration::from_millis(450);
 const EVENTS_MAX: usize = 12;
+/// The most slots by which agave may trail and still count as caught up, as for the fallback service.
+const AGAVE_BEHIND_MAX: u64 = 8;
 
 #[cfg(test)]
 pub(crate) mod tests {

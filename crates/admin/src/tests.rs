@@ -117,6 +117,7 @@ fn role_stage(asked: Arc<Mutex<Vec<(Pubkey, bool)>>>) -> impl Fn(RoleRequest) ->
 fn status() -> NodeStatus {
     NodeStatus {
         is_serving: false,
+        fallback: None,
         published_unix_ms: None,
         stale: None,
         objection: None,

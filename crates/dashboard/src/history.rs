@@ -87,6 +87,9 @@ impl SlotRecords<'_> {
         let mut claims: Vec<_> =
             entries.iter().filter_map(|entry| Some((entry.term?, entry.slot_at_claim?, entry))).collect();
         claims.sort_by_key(|(term, ..)| *term);
+        // A return from agave takes several terms, and its whole cost belongs to the last one.
+        let newest = claims.last().map(|(term, ..)| *term);
+        claims.retain(|(term, _, entry)| !entry.is_return_step() || Some(*term) == newest);
         let (mut handovers, mut counted_until) = (Vec::new(), self.leader_slots_from);
         for (index, &(term, slot, entry)) in claims.iter().enumerate() {
             let next_claim = claims.get(index + 1).map_or(Slot::MAX, |(_, next, _)| *next);
@@ -188,6 +191,16 @@ mod tests {
         let votes = votes(100..1_000, 400..442);
         let records = SlotRecords { votes: &votes, leader_slots: &[], leader_slots_from: 0 };
         assert_eq!(records.handovers(&[claim(2, 450)])[0].cost.unwrap().missed, 42);
+    }
+
+    #[test]
+    fn a_return_from_agave_is_one_handover_with_the_whole_cost() {
+        let votes = votes(100..1_000, 400..410);
+        let records = SlotRecords { votes: &votes, leader_slots: &[], leader_slots_from: 0 };
+        let leave = HistoryEntry { host: "agave on c".into(), ..claim(2, 200) };
+        let lift = HistoryEntry { host: leave.host.clone(), previous_host: Some(leave.host.clone()), ..claim(3, 408) };
+        let handovers = records.handovers(&[leave, lift, claim(4, 409)]);
+        assert_eq!(Vec::from_iter(handovers.iter().map(|it| (it.term, it.cost.unwrap().missed))), [(2, 0), (4, 10)]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use {
     tandem_status::{
         NodeStatus,
         check::Level,
-        health::{EtcdReport, Health},
+        health::{EtcdReport, FallbackReport, Health},
         problem::{Problem, ProblemKind},
     },
     tandem_telemetry::{Histogram, Page},
@@ -42,6 +42,7 @@ pub fn page(node_state: &NodeState, links: &[LinkState], endpoints: &[EndpointMe
     let build = build.map(|(label, value)| (label, value.clone().unwrap_or_default()));
     page.info("build", "Version of this validator, and the commit that it was built from", &build);
     health(&mut page, &status.health);
+    fallback(&mut page, status.fallback.as_ref());
     page.state("role", "Role of this node for the identity of its vote account", &ROLES, &status.role);
     for (name, help, value) in gauges(&status) {
         page.gauge(name, help, i64::try_from(value).unwrap_or(i64::MAX));
@@ -92,6 +93,19 @@ fn health(page: &mut Page, health: &Health) {
     let checks: Vec<_> = health.checks.iter().map(|check| (check.name.as_str(), number(check.level).into())).collect();
     let help = "Level of each health check: 0 green, 1 yellow, 2 red; `validator doctor` gives the reason";
     page.gauges_by("health_check", help, "check", &checks);
+}
+
+/// Adds the state of the pair's agave fallback. A pair without one has only `fallback_sealed`.
+fn fallback(page: &mut Page, fallback: Option<&FallbackReport>) {
+    let is_sealed = fallback.is_some_and(FallbackReport::is_sealed);
+    page.gauge("fallback_sealed", "1 while the identity is with the agave fallback", is_sealed.into());
+    let Some(fallback) = fallback else { return };
+    page.gauge("fallback_up", "1 while the fallback service reports to etcd", fallback.is_running.into());
+    let lag = fallback.agave_slots_behind.map_or(f64::NAN, |slots| slots as f64);
+    page.gauges("fallback_slots_behind", "Slots by which agave trails, NaN while that is not known", &[(&[], lag)]);
+    // The version comes from another program, and label values are not escaped.
+    let version = fallback.agave_version.as_deref().unwrap_or_default().replace(['"', '\\', '\n'], "");
+    page.info("fallback", "Version of the fallback's agave", &[("version", version)]);
 }
 
 fn etcd_members(page: &mut Page, etcd: &EtcdReport) {

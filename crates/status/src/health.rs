@@ -9,6 +9,7 @@ mod certificates;
 mod deliveries;
 mod etcd;
 pub mod evidence;
+mod fallback;
 mod inputs;
 mod standby;
 #[cfg(test)]
@@ -19,6 +20,7 @@ pub use {
     certificates::{CertificateExpiry, certificate_level, check_certificates},
     deliveries::{Delivery, OtherDeliveries, OwnerReport, SentState},
     etcd::{EtcdMember, EtcdReport, MemberAnswer, MemberOutcome, MemberState},
+    fallback::FallbackReport,
     inputs::HealthInputs,
     standby::START_MAX,
 };
@@ -56,9 +58,10 @@ pub fn judge(evidence: &Evidence) -> Health {
             warn(format!("this node {what}"), "to vote, start it with --vote-account and without --no-voting")
         })
     };
+    let fallback = fallback::check(evidence, answers[0].level);
     let named = [VOTING, BLOCKS, STANDBY].into_iter().zip(answers);
     let named = named.map(|(name, check)| Check { name: name.to_owned(), ..check });
-    let checks: Vec<Check> = named.chain(evidence.machine_checks.iter().cloned()).collect();
+    let checks: Vec<Check> = named.chain(evidence.machine_checks.iter().cloned()).chain(fallback).collect();
     Health { level: checks.iter().map(|check| check.level).max().unwrap_or(Level::Warn), checks }
 }
 

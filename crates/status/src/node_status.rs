@@ -5,7 +5,7 @@ use {
         admission::AdmissionReport,
         disks::DiskUsage,
         earnings::EarningsReport,
-        health::{self, EtcdReport, Health, OwnerReport, evidence::Evidence},
+        health::{self, EtcdReport, FallbackReport, Health, OwnerReport, evidence::Evidence},
         problem::Problem,
     },
     serde::{Deserialize, Serialize},
@@ -103,6 +103,9 @@ pub struct NodeStatus {
     /// A message for the operator if the role stage has stopped updating this status.
     #[serde(default)]
     pub stale: Option<String>,
+    /// The pair's agave fallback, if it has one.
+    #[serde(default)]
+    pub fallback: Option<FallbackReport>,
 }
 
 impl NodeStatus {
@@ -150,6 +153,7 @@ impl NodeStatus {
             is_serving: false,
             published_unix_ms: None,
             stale: None,
+            fallback: None,
         }
     }
 

@@ -4,7 +4,7 @@ use {
     super::machine_report::MachineReport,
     serde::Deserialize,
     std::{collections::BTreeMap, time::Duration},
-    tandem_coordination::{activity::PairActivity, hints::PresenceRecord},
+    tandem_coordination::{activity::PairActivity, fallback::WITH_AGAVE, hints::PresenceRecord},
     tandem_status::{
         AbsentMachine,
         health::evidence::{Candidate, Obstacle, PastTime, Standby},
@@ -83,7 +83,8 @@ impl Machines {
         for (name, record) in &present {
             self.note(name, record, now, here.at);
         }
-        let owner = pulse.owner.as_ref().map(|owner| &owner.value).filter(|owner| !owner.released);
+        let is_with_agave = pulse.directives.as_ref().is_ok_and(|directives| directives.fallback.seal.is_some());
+        let owner = pulse.owner.as_ref().map(|owner| &owner.value).filter(|owner| !owner.released && !is_with_agave);
         if let Some(owner) = owner.filter(|owner| !self.by_name.contains_key(&owner.host)) {
             // The owner died before this process started.
             let (host, version) = (owner.host.clone(), owner.version.clone());
@@ -204,7 +205,8 @@ fn obstacle(record: &PresenceRecord) -> Option<Obstacle> {
     } else if !record.caught_up {
         Some(Obstacle::NotCaughtUp { tip: record.tip })
     } else {
-        record.objection.as_ref().map(|text| Obstacle::Refusal(parse_problem(text, "")))
+        let objection = record.objection.as_ref().filter(|text| !text.contains(WITH_AGAVE));
+        objection.map(|text| Obstacle::Refusal(parse_problem(text, "")))
     }
 }
 

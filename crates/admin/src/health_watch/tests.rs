@@ -1,5 +1,7 @@
 //! Tests the health checks on a simulated failover pair, with 400 ms slots and one etcd read per second.
 
+mod fallback;
+
 use {
     crate::{
         disks::Trend,
@@ -55,6 +57,8 @@ struct Pair {
     votes_land: bool,
     etcd_answers: bool,
     status: NodeStatus,
+    /// A change to each read of etcd.
+    edit: fn(&mut PairActivity),
 }
 
 impl Machine {
@@ -88,7 +92,16 @@ impl Pair {
             etcd: Some(healthy_etcd()),
             ..NodeStatus::starting(&Keyring::new(Keypair::new()))
         };
-        let mut pair = Self { ms: 10_000, machines, owner: 0, term: 1, votes_land: true, etcd_answers: true, status };
+        let mut pair = Self {
+            ms: 10_000,
+            machines,
+            owner: 0,
+            term: 1,
+            votes_land: true,
+            etcd_answers: true,
+            status,
+            edit: |_| {},
+        };
         assert_eq!(pair.run(10), [Fine; 3], "{:#?}", pair.machines[0].health);
         pair
     }
@@ -123,6 +136,7 @@ impl Pair {
             }
             if self.ms.is_multiple_of(1_000) && self.etcd_answers {
                 let mut pulse = pulse.clone();
+                (self.edit)(&mut pulse);
                 machine.ages.correct(now, slot, &mut pulse.machines);
                 machine.read = Some((now, pulse));
             }

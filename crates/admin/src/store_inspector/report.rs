@@ -8,12 +8,13 @@ use {
         activity::PairActivity,
         audit_log::LogRecord,
         directives::Directives,
+        fallback::WITH_AGAVE,
         hints::{HoldRecord, NoteRecord, PresenceRecord},
         recovery::Recovery,
     },
     tandem_failover::Plan,
     tandem_fence::records::OwnerRecord,
-    tandem_status::problem::Problem,
+    tandem_status::{health::FallbackReport, problem::Problem},
     tandem_tower_storage::StoreSnapshot,
     tandem_types::{Pubkey, Slot, UnixMillis},
 };
@@ -43,6 +44,9 @@ pub struct StoreReport {
     pub machines: Vec<PresenceRecord>,
     /// The machine that has asked to take over the identity from its current owner, if any.
     pub intent_to: Option<String>,
+    /// The pair's agave fallback, if it has one.
+    #[serde(default)]
+    pub fallback: Option<FallbackReport>,
 }
 
 impl StoreReport {
@@ -73,6 +77,7 @@ impl StoreReport {
             directives: pulse.directives.clone().ok(),
             directives_error: pulse.directives.clone().err(),
             machines: pulse.machines.clone(),
+            fallback: FallbackReport::of(pulse),
             intent_to: snapshot
                 .intent
                 .as_ref()
@@ -168,6 +173,14 @@ pub struct HistoryEntry {
     /// The reason why the machine stopped voting without handing over the identity, as it reported afterwards.
     #[serde(default)]
     pub failure: Option<String>,
+}
+
+impl HistoryEntry {
+    /// Returns true if this term only merges agave's votes or lifts the fallback's seal, so that no new owner begins.
+    pub fn is_return_step(&self) -> bool {
+        let is_fallback = |host: &str| host.starts_with("agave on ") || host == "validator fallback return";
+        is_fallback(&self.host) && self.previous_host.as_deref().is_some_and(is_fallback)
+    }
 }
 
 impl HistoryReport {
@@ -301,6 +314,7 @@ impl RecoverReport {
                 iter::once(back.to_owned()).chain(last_vote()).collect()
             }
             (None, _) => vec!["nothing to recover: the store is as new as anything known".to_owned()],
+            (Some(reason), _) if reason == WITH_AGAVE => vec![format!("nothing to recover: {reason}")],
             (Some(_), safe_from) => {
                 let mut advice = vec![
                     "first choice: bring the newer store back (its members, or its newest data folder); if this store \

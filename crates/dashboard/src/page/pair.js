@@ -72,7 +72,8 @@ function lateStartup (node) {
   return { phase: `catching up: ${count(furthestBehind - done, 'slot')} behind`, unit: 'slots', done, total: furthestBehind }
 }
 
-function machineCard (machine) {
+function machineCard (machine, fallback) {
+  const lag = machine.is_fallback ? fallback?.agave_slots_behind : null
   const state = { ACTIVE: 'owner', SILENT: 'down' }[machine.role] ?? ''
   const slot = isSet(machine.tip) ? `${number(machine.tip)}, ${machine.caught_up ? 'caught up' : 'not caught up'}` : 'no sign of life'
   return html('section', { class: `machine ${state}` },
@@ -82,7 +83,8 @@ function machineCard (machine) {
       ['Slot', slot + (isSet(machine.term) ? `, term ${machine.term}` : '')],
       ['Automatic failover', machine.auto?.replace('would not promote: the owner speaks', 'ready to take over')
         ?? (machine.role !== 'SILENT' && isSet(machine.version) && 'off')],
-      ['Gossip identity', html('span', { class: 'mono' }, machine.identity)],
+      ['Lag', isSet(lag) && count(lag, 'slot')],
+      ['Gossip identity', !machine.is_fallback && html('span', { class: 'mono' }, machine.identity)],
       ['Version', machine.version && machine.version + (machine.commit ? ` (${machine.commit})` : '')],
       ...machine.problems.map((problem) => ['Problem', html('span', { class: machine.is_unfit ? 'bad' : 'warn' }, withCode(problem))])
     ])))
@@ -167,9 +169,10 @@ export function showPair (report) {
   showVerdict({ level: health.level, text: headline.text, checks: health.checks })
   showStartup(lateStartup(node))
   fill('identity', node.pair_identity ?? node.identity)
-  const machines = [...report.machines].sort((one, other) => one.host.localeCompare(other.host))
+  const machines = [...report.machines].sort((one, other) => one.is_fallback - other.is_fallback || one.host.localeCompare(other.host))
   const absent = report.store ? 'No second machine is reporting to the vote store.' : 'No second machine is known.'
-  fill('machines', machines.map(machineCard), machines.length < 2 && html('p', { class: 'absent' }, absent))
+  fill('machines', machines.map((machine) => machineCard(machine, report.store?.fallback)),
+    machines.filter((machine) => !machine.is_fallback).length < 2 && html('p', { class: 'absent' }, absent))
   fill('members', (node.etcd?.members ?? []).map(memberCard))
   showStrip(report)
   showFacts(report)

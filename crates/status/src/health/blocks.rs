@@ -1,7 +1,10 @@
 //! The health check of whether the validator produces blocks in its leader slots.
 
 use {
-    super::evidence::{Chain, Evidence, Owner},
+    super::{
+        evidence::{Chain, Evidence, Owner},
+        fallback::WHILE_WITH_AGAVE,
+    },
     crate::{
         check::{Check, Level, bad, fine, unknown, warn},
         problem::ProblemKind,
@@ -28,6 +31,7 @@ pub(super) fn check(evidence: &Evidence, voting: Level) -> Check {
     if skipped >= WINDOW {
         let text = format!("the last {skipped} leader slots were skipped");
         let remedy = format!("the log of {host} gives the cause of each; hand over if the standby is ready");
+        let remedy = evidence.with_agave().map_or(remedy.as_str(), |_| WHILE_WITH_AGAVE);
         return if skipped >= 2 * WINDOW { bad(format!("NO BLOCKS: {text}"), remedy) } else { warn(text, remedy) };
     }
     let tips = [ProblemKind::BlockEngineDisconnected, ProblemKind::BuilderFeeTooHigh, ProblemKind::TipCrankFailed];

@@ -1,7 +1,7 @@
 //! The inputs of the health checks: what this node has observed of the chain, its votes, the standby and etcd.
 
 use {
-    super::etcd::EtcdReport,
+    super::{etcd::EtcdReport, fallback::FallbackReport},
     crate::{
         admission::AdmissionReport,
         check::Check,
@@ -39,6 +39,8 @@ pub struct Evidence {
     pub etcd: EtcdReport,
     /// The health checks that each machine runs on itself, each with its worst result among the machines.
     pub machine_checks: Vec<Check>,
+    /// The pair's agave fallback at the last successful read of etcd, if it has one.
+    pub fallback: Option<FallbackReport>,
 }
 
 /// The state of the machine that owns the identity, and so should be voting.
@@ -155,7 +157,15 @@ impl Default for Evidence {
             quarantine: None,
             etcd: EtcdReport::default(),
             machine_checks: Vec::new(),
+            fallback: None,
         }
+    }
+}
+
+impl Evidence {
+    /// Returns the fallback if it is known to own the identity.
+    pub(super) fn with_agave(&self) -> Option<&FallbackReport> {
+        self.fallback.as_ref().filter(|fallback| fallback.is_sealed() && self.owner.name() == fallback.name)
     }
 }
 

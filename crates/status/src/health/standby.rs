@@ -8,7 +8,10 @@ use {
 };
 
 pub(super) fn check(evidence: &Evidence) -> Check {
-    let machine = check_machine(&evidence.standby);
+    let mut machine = check_machine(&evidence.standby);
+    if let (Standby::Running(ready), Level::Fine, Some(_)) = (&evidence.standby, machine.level, evidence.with_agave()) {
+        machine.text = format!("{} could take the identity back with `validator pair return`", ready.host);
+    }
     let etcd = evidence.etcd.check_members();
     let parts = match evidence.standby {
         Standby::NoPair => vec![machine],

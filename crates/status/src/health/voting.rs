@@ -1,7 +1,10 @@
 //! The health check of whether the validator identity is voting.
 
 use {
-    super::evidence::{Chain, Evidence, Owner, Standby},
+    super::{
+        evidence::{Chain, Evidence, Owner, Standby},
+        fallback::{WHILE_WITH_AGAVE, check_by_service},
+    },
     crate::{
         check::{Check, Level, bad, fine, unknown, warn},
         problem::ProblemKind,
@@ -22,7 +25,8 @@ pub(super) fn check(evidence: &Evidence) -> Check {
     if let Some(problem) = evidence.stranded.as_ref().filter(|_| !is_owner_elsewhere) {
         return bad(format!("NOT VOTING here: {}", problem.what), &problem.remedy);
     }
-    let check = check_owner(evidence).or_else(|| check_chain(evidence)).unwrap_or_else(|| check_votes(evidence));
+    let check = check_by_service(evidence).or_else(|| check_owner(evidence));
+    let check = check.or_else(|| check_chain(evidence)).unwrap_or_else(|| check_votes(evidence));
     // Without a quorum no machine can take over, so that advice would be wrong. The missing votes, the store's silence
     // and the survey of its members are noticed in any order.
     let advises_claim = check.remedy.as_ref().is_some_and(|remedy| remedy.contains("set-identity"));
@@ -102,6 +106,10 @@ fn check_votes(evidence: &Evidence) -> Check {
         return warn("the vote account has no stake in this epoch", "delegate stake, and wait until it is active");
     }
     let diagnose = format!("run `validator doctor` on {host} to check its firewall, its clock and etcd");
+    let (diagnose, repair) = match evidence.with_agave() {
+        Some(_) => (WHILE_WITH_AGAVE.to_owned(), WHILE_WITH_AGAVE.to_owned()),
+        None => (diagnose.clone(), format!("{TAKE_OVER}, then {diagnose}")),
+    };
     if are_lost {
         return match evidence.owner {
             Owner::Unknown => bad(
@@ -110,7 +118,7 @@ fn check_votes(evidence: &Evidence) -> Check {
             ),
             _ => bad(
                 format!("NOT VOTING: {host}'s votes do not land ({missing} of the last {judged} blocks have none)"),
-                format!("{TAKE_OVER}, then {diagnose}"),
+                repair,
             ),
         };
     }

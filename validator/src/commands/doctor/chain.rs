@@ -111,6 +111,9 @@ fn compare(target: &DoctorTarget<'_>, state: &VoteAccountInfo, stored: &StoreSna
             stands_by && node.quarantine.is_none() && node.store.starts_with("folder")
         })
     };
+    if stored.facts().is_with_agave() {
+        return Finding::ok("chain", "agave has the identity, and `validator pair return` merges its votes");
+    }
     if state.last_vote > stored.last_vote() && is_spare() {
         return Finding::ok("chain", "another machine has voted since, and its vote history comes with the switch");
     }

@@ -65,7 +65,10 @@ fn judge(snapshot: &StoreSnapshot, identity: Pubkey, findings: &mut Vec<Finding>
                 owner.term, owner.host, owner.version
             );
             let ours = env!("CARGO_PKG_VERSION");
-            findings.push(if owner.version == ours {
+            findings.push(if snapshot.facts().is_with_agave() {
+                let reason = "no Tandem machine votes while the identity is with the fallback";
+                Finding::warn("owner", fact, reason, "validator pair return")
+            } else if owner.version == ours {
                 Finding::ok("owner", fact)
             } else {
                 Finding::warn(

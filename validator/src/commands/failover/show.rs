@@ -9,7 +9,7 @@ use {
         pair::{describe_build, in_plain_words},
         store_inspector::report::{HistoryReport, RecoverReport, StoreReport},
     },
-    tandem_coordination::facts::SEALED,
+    tandem_coordination::{facts::SEALED, fallback::WITH_AGAVE},
     tandem_env::exit::{Failure, Status},
     tandem_role::config::CHAIN_TOWER_HOLD_SLOTS,
     tandem_status::{NodeStatus, problem::PeerProblems},
@@ -55,6 +55,9 @@ fn print_store(store: &StoreReport) {
     println!("watermark  {} (last claimed leader slot)", or_none(store.watermark));
     match (store.heartbeat_age_ms, store.heartbeat_tip) {
         (Some(age), Some(tip)) => println!("heartbeat  {age} ms ago, at slot {tip}"),
+        _ if store.fallback.as_ref().is_some_and(|it| it.is_sealed()) => {
+            println!("heartbeat  none (agave writes none)")
+        }
         (_, _) => println!("heartbeat  none"),
     }
     if let Some(to) = &store.intent_to {
@@ -82,6 +85,11 @@ fn print_store(store: &StoreReport) {
             println!("           {}: {problems}", problem_label(reported.is_unfit));
         }
     }
+    if let Some(fallback) = &store.fallback {
+        println!("machine    {} is {} ({})", fallback.name, fallback.role(), fallback.summary());
+        let state = fallback.problem.as_ref().unwrap_or(&fallback.activity);
+        println!("           fallback: {}", if fallback.is_running { state } else { "the service is silent" });
+    }
 }
 
 fn problem_label(prevents_duty: bool) -> &'static str {
@@ -100,7 +108,7 @@ fn print_directives(store: &StoreReport) {
         println!("exit       an operator has stopped the validator on {}", exit.by);
     }
     if directives.is_sealed {
-        println!("seal       {}", SEALED);
+        println!("seal       {}", if directives.fallback.seal.is_some() { WITH_AGAVE } else { SEALED });
     }
 }
 

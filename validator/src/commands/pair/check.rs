@@ -17,7 +17,7 @@ use {
         pair::describe_build,
         store_inspector::report::{PlanReport, StoreReport},
     },
-    tandem_coordination::hints::PresenceRecord,
+    tandem_coordination::{fallback::WITH_AGAVE, hints::PresenceRecord},
     tandem_env::{exit::Failure, wall_clock},
     tandem_status::{NodeStatus, problem::PeerProblems},
 };
@@ -169,6 +169,9 @@ fn takeover(client: &mut AdminClient) -> Result<Finding, Failure> {
         return Ok(Finding::fail("takeover", fact, &problem.what, &problem.remedy));
     }
     Ok(match plan.refused.first() {
+        Some(refusal) if refusal.reason == WITH_AGAVE => {
+            Finding::warn("takeover", "needs an operator", "agave has the identity", "validator pair return")
+        }
         Some(refusal) => Finding::fail("takeover", "would be refused", &refusal.reason, &refusal.remedy),
         None => match plan.warnings.first() {
             Some(warning) => {

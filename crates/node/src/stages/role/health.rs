@@ -37,6 +37,7 @@ impl RoleStage {
         node.health = watch.observe(Observation { now, node, here, store, has_stake, votes, voter_keys, deliveries });
         (node.absent_machines, node.owner) = (watch.absent_machines(), watch.owner());
         node.is_serving = watch.is_serving(node);
+        watch.add_fallback(node);
         inputs.other_deliveries.store(watch.other_deliveries().map(Arc::new));
     }
 

@@ -63,6 +63,7 @@ impl RoleStage {
             is_serving: false,
             published_unix_ms: Some(wall_clock().0),
             stale: None,
+            fallback: None,
         };
         // `validator reload` can change the endpoints.
         if let Some(etcd) = node.etcd.as_ref().filter(|etcd| !etcd.members.is_empty()) {

@@ -12,6 +12,7 @@ use {
 
 fn machine(host: &str, is_here: bool, role: &str) -> MachineLine {
     MachineLine {
+        is_fallback: false,
         host: host.into(),
         is_here,
         role: role.into(),

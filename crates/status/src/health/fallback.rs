@@ -1,0 +1,140 @@
+//! The health check of the pair's agave fallback, and its effect on the other checks while agave has the identity.
+
+use {
+    super::evidence::{Chain, Evidence, Standby},
+    crate::check::{Check, FALLBACK, FEATURES, Level, bad, fine, unknown, warn},
+    serde::{Deserialize, Serialize},
+    tandem_coordination::{
+        activity::PairActivity,
+        fallback::{FallbackSeal, FallbackStatus, Phase},
+    },
+    tandem_types::Slot,
+};
+
+/// The state of the pair's agave fallback. Scripts search a node's status for keys such as `tip`, so none is reused.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FallbackReport {
+    /// The name under which the failover history lists the fallback, such as "agave on HOST".
+    pub name: String,
+    /// Whether the service still reports. If it does not, only agave's last version is known.
+    pub is_running: bool,
+    pub agave_version: Option<String>,
+    pub agave_slot: Option<Slot>,
+    pub agave_slots_behind: Option<u64>,
+    pub has_identity: bool,
+    pub are_votes_landing: bool,
+    /// The reason why agave could not take or keep the identity, as "problem; remedy".
+    pub problem: Option<String>,
+    pub activity: String,
+    /// The progress of the stay with agave, or `None` if the vote store is not sealed for it.
+    pub phase: Option<Phase>,
+}
+
+impl FallbackReport {
+    /// Combines the service's status with the store's seal. Returns `None` for a pair without a fallback.
+    pub fn new(service: Option<&FallbackStatus>, seal: Option<&FallbackSeal>) -> Option<Self> {
+        let current = service.filter(|service| service.is_running).cloned().unwrap_or_default();
+        (service.is_some() || seal.is_some()).then(|| Self {
+            name: service.map_or_else(|| "agave".to_owned(), |service| format!("agave on {}", service.host)),
+            is_running: current.is_running,
+            agave_version: service.and_then(|service| service.agave_version.clone()),
+            agave_slot: current.tip,
+            agave_slots_behind: current.slots_behind,
+            has_identity: current.has_identity,
+            are_votes_landing: current.are_votes_landing,
+            problem: current.objection,
+            activity: current.activity,
+            phase: seal.map(|seal| seal.phase),
+        })
+    }
+
+    /// Takes the fallback's state from a read of the vote store.
+    pub fn of(activity: &PairActivity) -> Option<Self> {
+        Self::new(
+            activity.fallback.as_ref(),
+            activity.directives.as_ref().ok().and_then(|it| it.fallback.seal.as_ref()),
+        )
+    }
+
+    /// Returns true if the vote store is sealed for agave, so that no Tandem machine may vote.
+    pub fn is_sealed(&self) -> bool {
+        self.phase.is_some()
+    }
+
+    /// Returns true if the service sees agave's votes land under the seal.
+    pub fn is_voting(&self) -> bool {
+        self.is_sealed() && self.has_identity && self.are_votes_landing
+    }
+
+    /// Returns the fallback's role in a list of the pair's machines.
+    pub fn role(&self) -> &'static str {
+        match (self.agave_slot, self.has_identity) {
+            (None, _) => "SILENT",
+            (Some(_), true) => "ACTIVE",
+            (Some(_), false) => "FALLBACK",
+        }
+    }
+
+    /// Describes agave's version and lag.
+    pub fn summary(&self) -> String {
+        let lag = self.agave_slots_behind.map_or("lag unknown".to_owned(), |slots| format!("{slots} slots behind"));
+        format!("version {}, {lag}", self.agave_version.as_deref().unwrap_or("unknown"))
+    }
+
+    /// Returns the check `fallback`. `is_silent` says that the chain lacks the identity's votes.
+    pub fn check(&self, is_silent: bool) -> Check {
+        let name = &self.name;
+        let fault = match self.problem.as_deref() {
+            _ if !self.is_running => Some(("its fallback service is silent", START_SERVICE)),
+            problem => problem.map(|text| text.split_once("; ").unwrap_or((text, READ_LOG))),
+        };
+        let check = match (self.is_sealed(), fault) {
+            // A status from just before a return still shows the identity, but has no objection.
+            (false, Some((what, remedy))) if self.has_identity => bad(format!("{name}: {what}"), remedy),
+            (false, Some((what, remedy))) => warn(format!("{name} could not take over: {what}"), remedy),
+            (false, None) => fine(format!("{name} ({}): {}", self.summary(), self.activity)),
+            (true, _) if is_silent => {
+                let (what, remedy) = fault.unwrap_or((&self.activity, READ_LOG));
+                let text = format!("the vote store is sealed for {name}, and no vote is seen: {what}");
+                bad(text, format!("{remedy}; or {RETURN}, with --agave-stays-off if agave's machine is lost"))
+            }
+            (true, Some((what, remedy))) => {
+                warn(format!("the identity is with {name}, but {what}"), format!("{remedy}; then {RETURN}"))
+            }
+            (true, None) => warn(format!("the identity is with {name}, and nothing takes over if that fails"), RETURN),
+        };
+        Check { name: FALLBACK.to_owned(), ..check }
+    }
+}
+
+/// Returns the check `fallback`. A pair without a fallback has it only when new feature gates are on their way.
+pub(super) fn check(evidence: &Evidence, voting: Level) -> Option<Check> {
+    let is_unread = matches!(evidence.standby, Standby::NoPair | Standby::Unknown | Standby::StoreSilent(_));
+    let check = match &evidence.fallback {
+        Some(fallback) if is_unread => unknown(format!("the state of {} is in etcd", fallback.name), "repair etcd"),
+        Some(fallback) => fallback.check(voting == Level::Bad),
+        None if is_unread || evidence.machine_checks.iter().all(|check| check.name != FEATURES) => return None,
+        None => warn(
+            "the cluster is moving to a newer release, and this pair has no agave to fall back on",
+            "add one with `validator pair apply --fallback HOST`",
+        ),
+    };
+    Some(Check { name: FALLBACK.to_owned(), ..check })
+}
+
+/// Returns the voting check while agave has the identity, if this machine cannot judge by its own chain. It may well be
+/// stuck, because that is why agave has taken over.
+pub(super) fn check_by_service(evidence: &Evidence) -> Option<Check> {
+    let fallback = evidence.with_agave().filter(|fallback| fallback.is_running)?;
+    matches!(evidence.chain, Chain::Behind(_) | Chain::Stalled(_)).then(|| match fallback.is_voting() {
+        true => fine(format!("{} votes, as its service reports", fallback.name)),
+        false => bad(format!("NOT VOTING: the service of {} sees no vote", fallback.name), WHILE_WITH_AGAVE),
+    })
+}
+
+/// The remedy for lost votes or blocks while agave has the identity.
+pub(super) const WHILE_WITH_AGAVE: &str = "read agave's log, or run `validator pair return`";
+const RETURN: &str = "run `validator pair return` once a Tandem machine has caught up";
+const READ_LOG: &str = "read `journalctl -u tandem-fallback` and agave's log on that machine";
+const START_SERVICE: &str = "start tandem-fallback on that machine, and check its connection to etcd";
