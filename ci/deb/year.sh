@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # The scenario `year` of `booted`: the jobs of an operator's first year, each with the one command that the book prints.
 # The older version installs the pair, which has 5 % of the stake. Losses are counted on the chain of another node.
+# YEAR_STEPS="install_older_pair fallback audit" runs only those steps.
 : "${work:?}" "${machines[1]:?}"
 
 rpc() {
@@ -14,9 +15,10 @@ owner() { status | jq -er .owner; }
 other_than() { if [[ $1 == primary ]]; then echo secondary; else echo primary; fi; }
 is_settled() {
   status | jq -e '.owner and .health.level != "bad" and all(.machines[]; .pending + .changed_files == []
-    and (.etcd | IN("leader", "follower"))) and ([.machines[].role] | sort == [null, "owner", "standby"])'
+    and (.etcd | IN("leader", "follower", null))) and ([.machines[].role] - ["fallback"] | sort
+    | IN([null, "owner", "standby"], [null, "OWNER", "standby", "standby"]))'
 }
-settles() { until_true 180 'all three machines are in order' is_settled; }
+settles() { until_true 180 'all machines are in order' is_settled; }
 # shellcheck disable=SC2016 # The machine expands it.
 program_of() { on "$(number_of "$1")" 'cat /proc/$(systemctl show -P MainPID tandem-validator)/exe | sha256sum'; }
 both_run() {
@@ -93,16 +95,18 @@ broken_package() {
   rm -r broken
 }
 
+broken_packages() {
+  broken_package crashes-at-start 'exit 101'
+  broken_package crashes-as-owner '(until /usr/bin/tandem-lab --ledger /var/lib/tandem monitor --once --output json |
+    grep -q "^{.role.:.ACTIVE"; do sleep 0.5; done 2>/dev/null; kill -KILL $$) & :'
+}
+
 install_older_pair() {
   local number
-  ln -s "$work"/system/srv/new/*.deb .
   dpkg-deb --extract "$work"/system/srv/older/*.deb older
   for number in 1 2; do
     on $number 'apt-get install --yes --allow-downgrades /srv/older/*.deb' >apt.out 2>&1 || fail "$(tail -n 3 apt.out)"
   done
-  broken_package crashes-at-start 'exit 101'
-  broken_package crashes-as-owner '(until /usr/bin/tandem-lab --ledger /var/lib/tandem monitor --once --output json |
-    grep -q "^{.role.:.ACTIVE"; do sleep 0.5; done 2>/dev/null; kill -KILL $$) & :'
   older/usr/bin/validator genesis --ledger cluster --target-tick-duration 3125 --slots-per-epoch 65536 \
     --bootstrap-validator node.json node-vote.json node-stake.json \
     --bootstrap-validator validator-keypair.json vote-account-keypair.json stake.json \
@@ -289,13 +293,66 @@ rescue() {
     validator pair replace $lost --with 10.0.0.10"
 }
 
+# Starts agave on machine $1 with an unstaked identity, as a user other than Tandem's.
+start_agave() {
+  local root=$work/${machines[$1]}
+  install -D -t "$root/opt/agave" "$TANDEM_PEER/bin/agave-validator" "$TANDEM_PEER/nofile_shim.so"
+  install -m 600 -t "$root/opt/agave" validator-keypair.json node-stake.json
+  "$TANDEM_PEER/bin/solana-keygen" new --silent --no-bip39-passphrase -o "$root/opt/agave/unstaked.json" >/dev/null
+  install -D -m 644 -t "$root/mnt/ledger" cluster/genesis.*
+  # The preloaded library hides that a container may have fewer open files than agave demands.
+  cat >"$root/etc/systemd/system/agave.service" <<UNIT
+[Service]
+User=solana
+Restart=always
+LimitNOFILE=1000000
+AmbientCapabilities=CAP_IPC_LOCK
+Environment=LD_PRELOAD=/opt/agave/nofile_shim.so RUST_LOG=warn
+ExecStart=/opt/agave/agave-validator --identity /opt/agave/unstaked.json --vote-account $(setting vote-account) \\
+  --authorized-voter /opt/agave/validator-keypair.json --authorized-voter /opt/agave/node-stake.json \\
+  --entrypoint one.example:8001 --ledger /mnt/ledger --log - \\
+  --bind-address 10.0.0.$1 --rpc-port 8899 --private-rpc --no-genesis-fetch --no-snapshots \\
+  --allow-private-addr --no-xdp --no-os-network-limits-test --no-poh-speed-test --no-port-check
+UNIT
+  on "$1" 'useradd --gid users solana && chown -R solana: /opt/agave /mnt/ledger && systemctl start agave'
+}
+is_fallback_ready() { status | jq -e '.health.checks[] | select(.name == "fallback") | ., .level == "fine"'; }
+
+fallback() {
+  if [[ ! -x ${TANDEM_PEER:-}/bin/agave-validator ]]; then
+    echo 'SKIPPED fallback: set TANDEM_PEER to a folder that ci/unpack-peer has made' | tee -a results
+    return
+  fi
+  local name
+  spare 11
+  start_agave 11
+  refused 'cannot write' validator pair apply --fallback 10.0.0.11 || fail "another user than agave's was accepted"
+  typed pair 'validator pair apply --fallback' 's/10\.0\.0\.[0-9]*/10.0.0.11/' || fail 'installing the fallback'
+  until_true 600 'agave could take over' is_fallback_ready
+  # A pause of 2 s is ten slots.
+  costs 0 10 'leave for agave' validator pair leave
+  validator pair status || fail 'the verdict is red while agave votes'
+  refused 'pair return' validator pair apply --no-fallback || fail 'the fallback was removed while it voted'
+  for name in primary secondary; do on "$(number_of $name)" 'systemctl stop tandem-validator'; done
+  refused 'agave on .* votes; no validator answers' validator pair status || fail 'status without validators'
+  free 'apply while only agave runs' validator pair apply --renew-certificates
+  costs 0 10 'return from agave' validator pair return
+  validator pair explain | grep '^Cost: .* lost' || fail 'explain does not know the cost of the return'
+  free 'remove the fallback' typed pair 'validator pair apply --no-fallback'
+  on 11 '[ ! -e /etc/tandem-fallback ] && systemctl is-active --quiet agave' || fail 'keys are left, or agave is off'
+  power_off 11
+}
+
 audit() {
-  validator audit "$work"/*/var/lib/tandem/sent || fail 'the audit'
+  local of_agave
+  mapfile -t of_agave < <(compgen -G "$work/*/mnt/ledger/vote_history-$(<identity)*")
+  validator audit "$work"/*/var/lib/tandem/sent "${of_agave[@]}" || fail 'the audit'
   cat results
   [[ ! -e too-costly ]] || fail "these jobs have cost too much: $(<too-costly)"
 }
 
-for step in install_older_pair upgrades crashes changes mistakes firewall practice replacements dead_machine \
-  reinstalled_machine power_cut rescue audit; do
+ln -s "$work"/system/srv/new/*.deb .
+for step in ${YEAR_STEPS:-broken_packages install_older_pair upgrades crashes changes mistakes firewall practice \
+  replacements dead_machine reinstalled_machine power_cut rescue fallback audit}; do
   "$step"
 done

@@ -101,6 +101,7 @@ facts() {
   unit_facts etcd /etc/etcd/etcd-ca.pem
   unit_facts tandem-validator /etc/tandem
   echo "package $(installed_package)"
+  fallback_facts
   [ ! -e /etc/tandem/validator.toml ] || cli failover status --output json 2>&1 | sed 's/^/status /'
 }
 
@@ -203,8 +204,8 @@ recent_log() { journalctl --unit="$1" --lines=8 --output=cat --no-pager 2>/dev/n
 
 # Prints what the validator, etcd and systemd have logged between two Unix times, each line after its Unix time.
 log_between() {
-  journalctl --unit=tandem-validator --unit=etcd --since="@$1" --until="@$2" --output=short-unix --no-pager \
-    --no-hostname 2>/dev/null | head -n 5000
+  journalctl --unit=tandem-validator --unit=tandem-fallback --unit=etcd --since="@$1" --until="@$2" \
+    --output=short-unix --no-pager --no-hostname 2>/dev/null | head -n 5000
   file=$(validator config show --config /etc/tandem/validator.toml 2>/dev/null | sed -nE 's/^\S+ +--log //p')
   [ -n "$file" ] || return 0
   # The lines of a log file begin with the time in UTC, which sorts as text.

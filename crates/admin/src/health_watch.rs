@@ -126,7 +126,7 @@ impl HealthWatch {
         self.owner.clone()
     }
 
-    /// Adds the pair's agave fallback to a status. The role machine treats its seal as a quarantine, but it is no damage.
+    /// Adds the fallback to a status. The role machine treats its seal as a quarantine, but it is no damage.
     pub fn add_fallback(&self, node: &mut NodeStatus) {
         node.fallback.clone_from(&self.fallback);
         node.quarantine.take_if(|reason| reason == WITH_AGAVE);

@@ -1,6 +1,7 @@
 //! Rolls out a configuration or package change to a failover pair: checks the machines, prints a plan and runs it.
 
 mod checks;
+mod fallback;
 
 use {
     crate::{
@@ -30,6 +31,8 @@ pub struct Change<'a> {
     pub watched: BTreeMap<usize, String>,
     /// The planned starts of etcd or a validator that were skipped, as the operator or `pair/migrate` will do them.
     pub left_to_others: Vec<Step>,
+    /// Whether this command has started the fallback service. From then on systemd restarts it.
+    pub has_started_fallback: bool,
     has_history: bool,
     votes_lost_since: Option<Instant>,
     starting_at: Option<Instant>,
@@ -80,6 +83,7 @@ impl<'a> Change<'a> {
             has_history,
             votes_lost_since,
             starting_at: None,
+            has_started_fallback: false,
         })
     }
 
@@ -112,6 +116,7 @@ impl<'a> Change<'a> {
         for index in firewalls {
             self.call(index, &["staged", "install_firewall"])?;
         }
+        self.finish_fallback()?;
         self.finish_replacement()
     }
 
@@ -139,6 +144,12 @@ impl<'a> Change<'a> {
             match step {
                 Step::StartValidator(_) => machine.validator.iter_mut().for_each(|it| it.service = Service::Disabled),
                 _of_etcd => machine.etcd.iter_mut().for_each(|it| it.service = Service::Disabled),
+            }
+        }
+        // The service may exit until etcd runs and admits it, which must not stop the steps that see to that.
+        for fallback in state.machines.iter_mut().filter_map(|machine| machine.fallback.as_mut()) {
+            if self.has_started_fallback && fallback.service == Service::Stopped {
+                fallback.service = Service::Running;
             }
         }
         let is_changing = state.own_validators().any(|(_, validator)| state.is_outdated(validator));
@@ -221,7 +232,9 @@ impl<'a> Change<'a> {
         let mut what = format!("after the change, the validator of the {name} {how}");
         let state = self.state();
         let other = state.own_validators().find(|(at, it)| *at != failed && it.service == Service::Running);
-        if let Some((other, validator)) = other.filter(|_| state.votes != Votes::NotExpected) {
+        if let Some((other, validator)) =
+            other.filter(|_| !matches!(state.votes, Votes::NotExpected | Votes::WithAgave))
+        {
             let outcome = if validator.is_owner() { Ok(()) } else { self.hand_over_now(other) };
             let other = &state.machines[other].name;
             what += &outcome.map_or_else(
@@ -281,7 +294,9 @@ impl<'a> Change<'a> {
             let wanted = self.survey.files[index].iter().find(|file| file.source == FIREWALL);
             let name = &self.folder.machines[index].name;
             let is_replacement = self.folder.machines.iter().any(|old| old.is_retired && old.name == *name);
-            let is_managed = self.installs_firewall || has_ours(index) || is_in_use && is_replacement;
+            // The operator's own rules on agave's machine are never replaced.
+            let is_new = self.installs_firewall || is_in_use && is_replacement;
+            let is_managed = has_ours(index) || is_new && !self.folder.machines[index].has_fallback;
             is_managed && wanted.is_some_and(|file| file.bytes != installed(index).as_bytes())
         };
         (0..self.machines.0.len()).filter(is_outdated).collect()

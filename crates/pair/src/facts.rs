@@ -6,7 +6,8 @@ use {
     serde::Deserialize,
     std::collections::BTreeMap,
     tandem_admin::store_inspector::report::StoreReport,
-    tandem_status::NodeStatus,
+    tandem_coordination::fallback::{FallbackSeal, FallbackStatus},
+    tandem_status::{NodeStatus, health::FallbackReport},
 };
 
 #[derive(Default)]
@@ -28,6 +29,9 @@ pub struct Facts {
     pub report: Option<Report>,
     /// The reason why the validator gave no status report.
     pub silence: String,
+    pub fallback_unit: Unit,
+    /// The state of the pair's fallback as this machine reads it from etcd, which needs no running validator.
+    pub fallback: Option<FallbackReport>,
 }
 
 /// The state of a systemd service.
@@ -50,6 +54,26 @@ pub struct Report {
     pub store: Option<StoreReport>,
 }
 
+/// The output of `validator fallback status` and `leave`.
+#[derive(Deserialize)]
+pub struct FallbackReply {
+    service: Option<FallbackStatus>,
+    seal: Option<FallbackSeal>,
+    pub term: Option<u64>,
+}
+
+impl FallbackReply {
+    /// Finds the reply among the lines that the command has printed.
+    pub fn parse(output: &str) -> Option<Self> {
+        output.lines().find_map(|line| serde_json::from_str(line).ok())
+    }
+
+    /// Returns the fallback's state, or `None` if etcd knows of no fallback.
+    pub fn report(&self) -> Option<FallbackReport> {
+        FallbackReport::new(self.service.as_ref(), self.seal.as_ref())
+    }
+}
+
 impl Facts {
     /// Parses a machine's state from the output of `facts` in `agent.sh`. Unknown lines are skipped.
     pub fn parse(output: &str) -> Self {
@@ -59,6 +83,8 @@ impl Facts {
             match name.split_once('.').unwrap_or(("", name)) {
                 ("etcd", property) => facts.etcd.note(property, value),
                 ("tandem-validator", property) => facts.validator.note(property, value),
+                ("tandem-fallback", property) => facts.fallback_unit.note(property, value),
+                (_, "fallback") => facts.fallback = FallbackReply::parse(value).and_then(|reply| reply.report()),
                 (_, "systemd") => facts.has_systemd = true,
                 (_, "etcd-data") => facts.has_etcd_data = true,
                 (_, "digest") => facts.digests.extend(digest(value)),
@@ -70,7 +96,11 @@ impl Facts {
                     let bytes = STANDARD.decode(encoded).unwrap_or_default();
                     facts.texts.insert(path.to_owned(), String::from_utf8_lossy(&bytes).into_owned());
                 }
-                (_, "status") if value.starts_with('{') => facts.report = serde_json::from_str(value).ok(),
+                (_, "status") if value.starts_with('{') => {
+                    let status: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
+                    facts.fallback = FallbackReport::deserialize(&status["store"]["fallback"]).ok();
+                    facts.report = serde_json::from_value(status).ok();
+                }
                 (_, "status") => {
                     let reason = value.trim_start_matches("error: ").split(" — ").next().unwrap_or_default();
                     if reason.contains("starting") {

@@ -13,9 +13,12 @@ pub struct Hosts<'a> {
     pub validators: &'a [&'a str],
     /// The hosts of etcd's members, or none if the operator manages etcd.
     pub members: &'a [&'a str],
+    /// The host of the fallback service, which is a client of etcd.
+    pub fallback: Option<&'a str>,
 }
 
-/// Returns the nftables rules for a machine with this `validator.toml`, or with `None` for the etcd-only machine.
+/// Returns the nftables rules for a machine with this `validator.toml`, or with `None` for the third machine. agave's
+/// ports are not known, so if it runs there, the rules guard only etcd.
 pub fn rules(hosts: &Hosts<'_>, validator_toml: Option<&str>, ssh_port: &str) -> String {
     let mut rules = vec!["tcp dport $SSH_PORT accept".to_owned()];
     let mut from_validators: Vec<String> = hosts.members.first().map(|_| "2379".to_owned()).into_iter().collect();
@@ -28,9 +31,13 @@ pub fn rules(hosts: &Hosts<'_>, validator_toml: Option<&str>, ssh_port: &str) ->
     }
     let from = |host: &str, ports: &str| format!("{} saddr {host} tcp dport {{ {ports} }} accept", family(host));
     rules.extend(hosts.validators.iter().map(|host| from(host, &from_validators.join(", "))));
+    rules.extend(hosts.fallback.filter(|_| !hosts.members.is_empty()).map(|host| from(host, "2379")));
     rules.extend(hosts.members.iter().map(|host| from(host, "2380")));
     // The kernel does not know the connections from before the first rules, and etcd would stall for five seconds.
     rules.extend(hosts.members.iter().map(|host| format!("{} saddr {host} tcp flags & syn == 0 accept", family(host))));
+    if validator_toml.is_none() && hosts.fallback.is_some_and(|host| hosts.members.contains(&host)) {
+        rules.extend(["tcp dport { 2379, 2380 } drop", "accept"].map(str::to_owned));
+    }
 
     let mut file = format!(
         "{HEADER}# Only SSH_PORT is kept when the rules are written again. Remove the first line to keep other edits.\n\
@@ -96,7 +103,8 @@ mod tests {
 
     #[test]
     fn the_rules_follow_the_ports_of_the_configuration() {
-        let hosts = Hosts { validators: &["10.0.0.1", "10.0.0.2"], members: &["10.0.0.1", "10.0.0.2", "::3"] };
+        let hosts =
+            Hosts { validators: &["10.0.0.1", "10.0.0.2"], members: &["10.0.0.1", "10.0.0.2", "::3"], fallback: None };
         let defaults = rules(&hosts, Some("rpc-port = 8899\nprivate-rpc = true"), "22");
         for rule in [
             "udp dport { 8000-10000 }",

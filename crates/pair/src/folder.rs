@@ -3,6 +3,11 @@
 //! A `validator pair` command edits it in memory, and writes the edits only once its plan and checks have passed.
 
 mod certificates;
+mod fallback;
+#[cfg(test)]
+mod tests;
+
+pub use fallback::FALLBACK_DIR;
 
 use {
     crate::{
@@ -28,13 +33,17 @@ pub struct Folder {
 
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// The machine's name and subfolder: `primary`, `secondary` or `third`.
+    /// The machine's name and subfolder: `primary`, `secondary`, `third` or `fallback`.
     pub name: String,
     /// The ssh destination, as `USER@HOST`.
     pub place: String,
     /// The variables in this machine's `etcd/default`, or `None` if the operator manages etcd.
     pub etcd: Option<Settings>,
     pub has_validator: bool,
+    /// Whether the fallback service should run here, beside the operator's agave.
+    pub has_fallback: bool,
+    /// Whether the fallback service is being removed from this machine.
+    pub loses_fallback: bool,
     pub is_retired: bool,
     /// Whether `pair rescue` has declared this machine lost. It is never contacted, and stays listed until replaced.
     pub is_lost: bool,
@@ -80,7 +89,10 @@ impl Folder {
             for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
                 let mut words = line.split_whitespace();
                 let (name, place) = (words.next().unwrap_or_default(), words.next().unwrap_or("-"));
-                if place.starts_with('-') || name.contains(['/', '.']) || !self.dir.join(name).is_dir() {
+                let [has_fallback, loses_fallback] =
+                    [fallback::SETTINGS, fallback::REMOVED].map(|file| self.has(&format!("{name}/{file}")));
+                if place.starts_with('-') || name.contains(['/', '.']) || !has_fallback && !self.dir.join(name).is_dir()
+                {
                     return Err(self.failure(file, &format!("{line:?} is not a machine's subfolder and USER@HOST")));
                 }
                 let settings = format!("{name}/etcd/default");
@@ -90,6 +102,8 @@ impl Folder {
                     place: place.to_owned(),
                     etcd: etcd.as_deref().map(text::variables),
                     has_validator: self.has(&format!("{name}/tandem")),
+                    has_fallback: has_fallback && !loses_fallback && !is_retired,
+                    loses_fallback,
                     is_retired,
                     is_lost: if is_retired { words.next() == Some(LOST) } else { self.has(&format!("{name}/{LOST}")) },
                 });
@@ -125,7 +139,9 @@ impl Folder {
         }
         let sources = sources.into_iter().map(|source| (format!("{}/{source}", machine.name), source));
         let present = sources.filter(|(path, _)| self.has(path));
-        present.map(|(path, source)| Ok(MachineFile { source, bytes: self.read(&path)? })).collect()
+        let stored = present.map(|(path, source)| Ok(MachineFile { source, bytes: self.read(&path)? }));
+        let derived = if machine.has_fallback { self.fallback_files(machine)? } else { Vec::new() };
+        stored.chain(derived.into_iter().map(Ok)).collect()
     }
 
     /// Returns whether `path` exists in the pair's configuration folder, even as a broken symbolic link.
@@ -175,14 +191,15 @@ impl Folder {
         let present = || machines.iter().filter(|machine| !machine.is_lost);
         let validators: Vec<&str> = present().filter(|it| it.has_validator).map(Machine::host).collect();
         let members: Vec<&str> = present().filter(|it| it.etcd.is_some()).map(Machine::host).collect();
-        for machine in &machines {
+        let fallback = present().find(|it| it.has_fallback).map(Machine::host);
+        let hosts = Hosts { validators: &validators, members: &members, fallback };
+        for machine in machines.iter().filter(|machine| !machine.is_only_fallback()) {
             let path = format!("{}/{FIREWALL}", machine.name);
             let before = self.has(&path).then(|| self.text(&path)).transpose()?;
             if before.as_ref().map_or(creates_missing, |text| text.starts_with(firewall::HEADER)) {
                 let toml = machine.has_validator.then(|| self.text(&machine.toml())).transpose()?;
                 let port = firewall::ssh_port(before.as_deref().unwrap_or_default());
-                let after =
-                    firewall::rules(&Hosts { validators: &validators, members: &members }, toml.as_deref(), port);
+                let after = firewall::rules(&hosts, toml.as_deref(), port);
                 if before.as_ref() != Some(&after) {
                     self.write(&path, after);
                 }
@@ -195,6 +212,10 @@ impl Folder {
     pub fn commit(&mut self) -> Result<(), Failure> {
         for (path, bytes) in std::mem::take(&mut self.edits) {
             let path = self.dir.join(path);
+            if let Some(parent) = path.parent().filter(|_| bytes.is_some()) {
+                fs::create_dir_all(parent)
+                    .map_err(|error| Failure::failed(format!("{}: {error}", parent.display())))?;
+            }
             match bytes {
                 Some(bytes) => write_durably(&path, &bytes)
                     .map_err(|error| Failure::caused(tandem_env::exit::Status::Failed, &error))?,
@@ -228,6 +249,11 @@ impl Machine {
         if self.is_retired { format!("old {}", self.name) } else { self.name.clone() }
     }
 
+    /// Returns true for the fallback's own machine, which has neither a validator nor an etcd member.
+    pub fn is_only_fallback(&self) -> bool {
+        self.name == fallback::OWN_MACHINE && !self.has_validator && self.etcd.is_none()
+    }
+
     /// Returns the host at which the other machines reach this one, which may differ from its ssh host.
     pub fn host(&self) -> &str {
         let for_ssh = || self.place.rsplit('@').next().unwrap_or_default();
@@ -251,11 +277,13 @@ impl Machine {
 }
 
 impl MachineFile {
-    /// Returns where the file is installed, if it belongs to etcd or to the validator.
+    /// Returns where the file is installed, if it belongs to etcd, the validator or the fallback.
     pub fn target(&self) -> Option<String> {
         match self.source.split_once('/')? {
             ("etcd", "default") => Some(ETCD_SETTINGS.to_owned()),
             ("etcd", name) => name.ends_with(".pem").then(|| format!("/etc/etcd/{name}")),
+            ("fallback", "service") => Some("/etc/systemd/system/tandem-fallback.service".to_owned()),
+            ("fallback", name) => Some(format!("{FALLBACK_DIR}/{name}")),
             (_, name) => Some(format!("/etc/tandem/{name}")),
         }
     }

@@ -71,15 +71,28 @@ pub fn create(
     let hosts: Vec<&str> = answers.machines().iter().map(|(_, host)| *host).collect();
     let timing = matches!(answers.etcd, Etcd::New { .. }).then(|| Timing::choose(args.round_trip, &hosts, &unfinished));
     let written = Folder { at: unfinished.clone(), check }.write(&answers, &settings, timing.as_ref());
+    let written = written.and_then(|()| add_fallback(&unfinished, args));
     let finished = written.and_then(|()| fs::rename(&unfinished, &args.dir).map_err(|error| named(&args.dir, &error)));
     if finished.is_err() {
         let _the_first_error_is_reported = fs::remove_dir_all(&unfinished);
     }
     finished?;
-    let timing: Vec<String> = timing.iter().map(Timing::describe).collect();
-    Ok([decisions(&answers, &old, &settings), timing, next_steps(&args.dir, &answers), left_to_do(&args.dir, &answers)]
+    let mut notes: Vec<String> = timing.iter().map(Timing::describe).collect();
+    let fallback = args.fallback.fallback.iter();
+    notes.extend(fallback.map(|host| format!("Fallback: {host}, which needs agave and the Tandem package")));
+    Ok([decisions(&answers, &old, &settings), notes, next_steps(&args.dir, &answers), left_to_do(&args.dir, &answers)]
         .concat()
         .join("\n"))
+}
+
+fn add_fallback(dir: &Path, args: &PairInitArgs) -> Result<(), Failure> {
+    if args.fallback.fallback.is_none() {
+        return Ok(());
+    }
+    let mut folder = crate::folder::Folder::open(dir)?;
+    folder.add_fallback(&args.fallback)?;
+    folder.update_firewalls(false)?;
+    folder.commit()
 }
 
 struct Folder {
@@ -98,7 +111,11 @@ impl Folder {
             self.validator(name, answers, settings)?;
         }
         let all: Vec<&str> = machines.iter().map(|(_, host)| *host).collect();
-        let hosts = Hosts { validators: &all[..VALIDATORS.len()], members: if timing.is_some() { &all } else { &[] } };
+        let hosts = Hosts {
+            validators: &all[..VALIDATORS.len()],
+            members: if timing.is_some() { &all } else { &[] },
+            fallback: None,
+        };
         for (index, (name, _)) in machines.iter().enumerate() {
             self.script(&format!("{name}/install"), include_str!("../../../packaging/pair/machine"))?;
             let toml = settings.get(index).map(|settings| validator_toml(answers, index == 0, settings));

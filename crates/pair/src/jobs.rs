@@ -4,6 +4,7 @@
 mod apply;
 mod drill;
 mod explain;
+mod fallback;
 mod handover;
 mod replace;
 mod rescue;
@@ -23,7 +24,9 @@ pub fn run(job: &PairJob) -> Result<(), Failure> {
         | PairJob::AddVoter { change, .. }
         | PairJob::Replace { change, .. }
         | PairJob::Rescue { change, .. }
-        | PairJob::Drill(change) => &change.folder,
+        | PairJob::Leave(change)
+        | PairJob::Return { change, .. }
+        | PairJob::Drill { change, .. } => &change.folder,
         PairJob::Install(args) | PairJob::Copy(args) | PairJob::CheckMachines(args) => &args.folder,
     };
     let mut output = Output::new(folder.json());
@@ -31,8 +34,12 @@ pub fn run(job: &PairJob) -> Result<(), Failure> {
     let outcome = match job {
         PairJob::Status(args) => status::status(args, out),
         PairJob::Handover { to, gap_slots, change } => handover::handover(to.as_deref(), *gap_slots, change, out),
-        PairJob::Apply { renew_certificates, firewall, change } => {
-            apply::apply(*renew_certificates, *firewall, change, out)
+        PairJob::Apply { renew_certificates, firewall, fallback, no_fallback, change } => {
+            apply::apply(*renew_certificates, *firewall, (!no_fallback).then_some(fallback), change, out)
+        }
+        PairJob::Leave(change) => fallback::leave(change, out),
+        PairJob::Return { to, agave_stays_off, change } => {
+            fallback::come_back(to.as_deref(), *agave_stays_off, change, out)
         }
         PairJob::Upgrade { package, change } => apply::upgrade(package, change, out),
         PairJob::Rollback(change) => apply::rollback(change, out),
@@ -41,7 +48,8 @@ pub fn run(job: &PairJob) -> Result<(), Failure> {
         PairJob::Rescue { from, others_will_be_wiped, change } => {
             rescue::rescue(from, *others_will_be_wiped, change, out)
         }
-        PairJob::Drill(change) => drill::drill(change, out),
+        PairJob::Drill { fallback: true, change } => fallback::drill(change, out),
+        PairJob::Drill { fallback: false, change } => drill::drill(change, out),
         PairJob::Explain { term, folder } => explain::explain(*term, folder, out),
         PairJob::Install(args) => scripts::install(args, out),
         PairJob::Copy(args) => scripts::copy(args, out),

@@ -16,7 +16,7 @@ use {
     tandem_admin::{reload::ConfigChanges, store_inspector::report::HistoryReport},
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions, MemberView},
-    tandem_status::NodeStatus,
+    tandem_status::{NodeStatus, health::FallbackReport},
 };
 
 /// The connection to each of the pair's machines, in the order of `Folder::machines`.
@@ -62,9 +62,10 @@ impl Machines {
         self.0.iter_mut().filter_map(|remote| remote.session.as_mut()).try_for_each(Session::lock)
     }
 
-    /// Fails if a machine could not be reached over ssh, unless that machine is being replaced.
+    /// Fails if a machine could not be reached over ssh, unless it is being replaced or only runs the fallback.
     pub fn require_all(&self) -> Result<(), Failure> {
-        let Some(remote) = self.0.iter().find(|it| it.error.is_some() && !it.machine.is_retired) else { return Ok(()) };
+        let mut needed = self.0.iter().filter(|it| !it.machine.is_retired && !it.machine.is_only_fallback());
+        let Some(remote) = needed.find(|it| it.error.is_some()) else { return Ok(()) };
         let name = &remote.machine.name;
         Err(Failure::failed(format!("the {name} cannot be reached: {}", remote.error.as_deref().unwrap_or_default()))
             .remedy(format!("run this again when it is back, or use `validator pair replace {name} --with HOST`")))
@@ -91,6 +92,16 @@ impl Machines {
         active.filter(|(_, node)| node.role == "ACTIVE").max_by_key(|(_, node)| node.term).map(|(index, _)| index)
     }
 
+    /// Returns the state of the pair's fallback. If the machines have read different states, a seal wins.
+    pub fn fallback(&self) -> Option<&FallbackReport> {
+        self.0.iter().filter_map(|remote| remote.facts.as_ref()?.fallback.as_ref()).max_by_key(|it| it.is_sealed())
+    }
+
+    /// Returns true if the vote store is sealed for the fallback's agave.
+    pub fn is_with_agave(&self) -> bool {
+        self.fallback().is_some_and(FallbackReport::is_sealed)
+    }
+
     /// Waits for a gap between our leader slots, so that a restart or handover misses no block. A validator with much
     /// stake may never have a long enough gap, so the wait ends after 30 s.
     pub fn await_gap(&mut self) {
@@ -111,8 +122,8 @@ impl Machines {
 
     /// Fetches the failover history. A validator newer than 0.2.0 is asked first, as it also reports missed votes.
     pub fn history(&mut self) -> Result<HistoryReport, Failure> {
-        let mut order: Vec<&mut Remote> = self.0.iter_mut().filter(|remote| remote.node().is_some()).collect();
-        order.sort_by_key(|remote| remote.changes.is_none());
+        let mut order: Vec<&mut Remote> = self.0.iter_mut().filter(|remote| remote.machine.has_validator).collect();
+        order.sort_by_key(|remote| (remote.node().is_none(), remote.changes.is_none()));
         order.into_iter().find_map(|remote| remote.json(&["failover", "history"])).ok_or_else(|| {
             Failure::new(Status::StoreLost, "no validator could read the history from etcd")
                 .remedy("see `validator pair status`")

@@ -41,6 +41,13 @@ impl Output {
         text.lines().for_each(|line| self.print(&format!("  {}", line.trim_start())));
     }
 
+    /// Prints a command's numbered steps, and adds them to the `--json` output.
+    pub fn plan(&mut self, steps: &[String]) {
+        self.line("Plan:");
+        (1..).zip(steps).for_each(|(number, step)| self.line(&format!("{number:>3}. {step}")));
+        self.set("plan", steps);
+    }
+
     /// Prints why the command is waiting, at most every ten seconds.
     pub fn waiting(&mut self, why: &str) {
         if self.waited_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(10)) {

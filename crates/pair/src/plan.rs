@@ -4,6 +4,7 @@
 //! a whole plan in advance, the planner runs on the state that it predicts after each step.
 
 mod etcd;
+mod fallback;
 #[cfg(test)]
 mod tests;
 mod validators;
@@ -31,7 +32,7 @@ pub enum Scope {
     Apply,
 }
 
-/// The state of one machine's etcd and validator. Each is `None` if it is absent, or this command leaves it alone.
+/// The state of one machine's services. Each is `None` if it is absent, or this command leaves it alone.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Machine {
     pub name: String,
@@ -39,6 +40,17 @@ pub struct Machine {
     pub is_retired: bool,
     pub etcd: Option<Etcd>,
     pub validator: Option<Validator>,
+    pub fallback: Option<Fallback>,
+}
+
+/// The state of the fallback service on agave's machine.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Fallback {
+    pub service: Service,
+    pub files: Vec<String>,
+    pub pending: Vec<String>,
+    pub needs_package: bool,
+    pub needs_removal: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,6 +122,8 @@ pub enum Votes {
     Lost,
     /// No votes are expected, because the operator has stopped voting or no machine's vote could count.
     NotExpected,
+    /// The identity is with the agave fallback, so any validator may stop, and none may take over.
+    WithAgave,
 }
 
 /// One action of a plan. It names its machine by index, or its etcd member by id.
@@ -131,6 +145,10 @@ pub enum Step {
     RestartValidator(usize),
     HandOver(usize),
     RetireValidator(usize),
+    InstallFallback(usize),
+    /// Starts or restarts the fallback service, which is harmless at any moment.
+    StartFallback(usize),
+    RemoveFallback(usize),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -158,6 +176,7 @@ impl State {
         let parts = [
             self.check_change(),
             self.start_etcd(),
+            self.update_fallback(),
             self.complete_etcd(),
             self.update_validators(),
             self.retire_validator(),
@@ -165,6 +184,8 @@ impl State {
             self.await_health(),
         ];
         let rank = |next: &Decision| match next {
+            // While agave votes, a validator that cannot run must not keep etcd and the fallback from their changes.
+            Decision::GiveUp(_) if self.votes == Votes::WithAgave => 3,
             Decision::GiveUp(_) => 0,
             Decision::Do(_) => 1,
             Decision::Wait(_) => 2,
@@ -217,6 +238,11 @@ impl State {
             Step::RestartValidator(_) => ("restart the validator", validator(|it| &it.pending)),
             Step::HandOver(_) => ("take over the identity", None),
             Step::RetireValidator(_) => ("stop and disable the validator", None),
+            Step::InstallFallback(_) => {
+                ("install the fallback's files", machine.and_then(|it| Some(it.fallback.as_ref()?.files.join(", "))))
+            }
+            Step::StartFallback(_) => ("start the fallback service anew", None),
+            Step::RemoveFallback(_) => ("remove the fallback service and its keys", None),
         };
         details.filter(|text| !text.is_empty()).map_or_else(|| what.to_owned(), |details| format!("{what} ({details})"))
     }
@@ -239,6 +265,7 @@ impl State {
 
     fn predict(&mut self, step: Step) {
         self.predict_etcd(step);
+        self.predict_fallback(step);
         self.predict_validators(step);
     }
 
@@ -264,6 +291,7 @@ impl Step {
             }
             RetireEtcd(at) | InstallFiles(at) | InstallPackage(at) | StartValidator(at) | Reload(at) => Some(at),
             RestartValidator(at) | HandOver(at) | RetireValidator(at) => Some(at),
+            InstallFallback(at) | StartFallback(at) | RemoveFallback(at) => Some(at),
             RemoveMember(_) => None,
         }
     }

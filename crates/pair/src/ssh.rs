@@ -72,7 +72,7 @@ impl Session {
         while session.await_line("tandem-login ", LOGIN_TIME_MAX).map_err(|why| failed(&why))? != "ready" {
             session.send(format!("{}\n", ask_password(place)?));
         }
-        session.send(format!("is_agent=yes\n{MACHINE}\n{AGENT}\n"));
+        session.send(format!("is_agent=yes\n{MACHINE}\n{AGENT}\n{FALLBACK}\n"));
         Ok(session)
     }
 
@@ -162,6 +162,7 @@ exec sudo -k -S -p 'tandem-login password
 ' -- sh -c "$shell" 2>&1"#;
 const MACHINE: &str = include_str!("../../../packaging/pair/machine");
 const AGENT: &str = include_str!("../../../packaging/pair/agent.sh");
+const FALLBACK: &str = include_str!("../../../packaging/pair/fallback.sh");
 /// The timeout of a login, during which ssh may prompt at the terminal.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(180);
 const LINE_BYTES_MAX: u64 = 32 << 20;

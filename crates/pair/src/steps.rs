@@ -63,6 +63,12 @@ impl Change<'_> {
             Step::RestartValidator(index) => self.start(step, index, &["restart_validator"]),
             Step::HandOver(index) => self.hand_over(index),
             Step::RetireValidator(index) => self.call(index, &["retire", "tandem-validator"]).map(drop),
+            Step::InstallFallback(index) => self.call(index, &["staged", "install_fallback"]).map(drop),
+            Step::StartFallback(index) => {
+                self.has_started_fallback = true;
+                self.call(index, &["start_fallback"]).map(drop)
+            }
+            Step::RemoveFallback(index) => self.call(index, &["remove_fallback"]).map(drop),
         }
     }
 
@@ -268,10 +274,15 @@ impl Change<'_> {
 
 /// Runs `set-identity` on a machine.
 pub fn take_over(remote: &mut Remote) -> Result<(), Failure> {
-    let reply = remote.call(&["cli", "set-identity", "/etc/tandem/validator-keypair.json"], TAKEOVER_TIME_MAX)?;
+    take_over_with(remote, &["cli", "set-identity", "/etc/tandem/validator-keypair.json"]).map(drop)
+}
+
+/// Runs a command that moves the identity to a machine, and returns its output. A failure keeps its exit status.
+pub fn take_over_with(remote: &mut Remote, words: &[&str]) -> Result<String, Failure> {
+    let reply = remote.call(words, TAKEOVER_TIME_MAX)?;
     let why = reply.output.lines().last().unwrap_or_default().trim_start_matches("error: ");
     match reply.status {
-        0 => Ok(()),
+        0 => Ok(reply.output),
         status => Err(Failure::new(
             Status::from_code(status),
             format!("the {} did not take over: {why}", remote.machine.name),

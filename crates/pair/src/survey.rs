@@ -3,14 +3,14 @@
 use {
     crate::{
         facts::{Facts, Unit},
-        folder::{DATA_DIR, ETCD_SETTINGS, Folder, MachineFile},
+        folder::{DATA_DIR, ETCD_SETTINGS, FALLBACK_DIR, Folder, MachineFile},
         machines::{Machines, Remote},
-        plan::{Etcd, Machine, Member, Role, Scope, Service, State, Validator, Votes},
+        plan::{Etcd, Fallback, Machine, Member, Role, Scope, Service, State, Validator, Votes},
         text,
     },
     sha2::{Digest, Sha256},
     std::collections::BTreeSet,
-    tandem_coordination::legacy,
+    tandem_coordination::{fallback::WITH_AGAVE, legacy},
     tandem_env::exit::Failure,
     tandem_etcd::ClusterMember,
     tandem_fence::records::ReleaseCause,
@@ -27,6 +27,8 @@ pub struct Survey {
     pub scope: Scope,
     /// The id of the package that both validators should have.
     pub package: Option<String>,
+    /// Whether the fallback's machine should have that package too.
+    pub is_package_for_fallback: bool,
     /// The machines whose services are started even if they are disabled.
     pub to_enable: BTreeSet<usize>,
 }
@@ -38,7 +40,12 @@ impl Survey {
             true => folder.files(&remote.machine),
             false => Ok(Vec::new()),
         });
-        Ok(Self { files: files.collect::<Result<_, _>>()?, scope, package: None, to_enable: BTreeSet::new() })
+        Ok(Self::of(files.collect::<Result<_, _>>()?, scope))
+    }
+
+    /// Returns the desired state in which the machines have these files, and keep their packages.
+    pub fn of(files: Vec<Vec<MachineFile>>, scope: Scope) -> Self {
+        Self { files, scope, package: None, is_package_for_fallback: false, to_enable: BTreeSet::new() }
     }
 
     /// Returns the planner's input, from the machines' last polled state.
@@ -50,6 +57,7 @@ impl Survey {
                 is_retired: remote.machine.is_retired,
                 etcd: facts.filter(|_| remote.machine.etcd.is_some()).map(|facts| self.etcd(index, remote, facts)),
                 validator: facts.filter(|_| remote.machine.has_validator).map(|it| self.validator(index, machines, it)),
+                fallback: facts.and_then(|facts| self.fallback(index, remote, facts)),
             }
         };
         let votes = votes(machines);
@@ -125,10 +133,26 @@ impl Survey {
             pending: pending.into_iter().filter(|_| is_running).collect(),
             reloadable: reloadable.into_iter().collect(),
             needs_package: self.package.is_some() && self.package != facts.package && !remote.machine.is_retired,
-            role: role(facts),
+            // Under the fallback's seal an owner is fenced, and steps down or is restarted by its watchdog.
+            role: Some(role(facts))
+                .filter(|it| *it != Role::Owner || !machines.is_with_agave())
+                .unwrap_or(Role::Changing),
             is_last_owner: is_last_owner(machines, facts),
             has_crashed: false,
         }
+    }
+
+    fn fallback(&self, index: usize, remote: &Remote, facts: &Facts) -> Option<Fallback> {
+        let (unit, is_installed) = (&facts.fallback_unit, facts.digests.keys().any(|it| it.starts_with(FALLBACK_DIR)));
+        let changed = self.changed(index, facts).filter(|(_, file)| file.source.starts_with("fallback/"));
+        let needs_removal = remote.machine.loses_fallback && is_installed;
+        (remote.machine.has_fallback || needs_removal).then(|| Fallback {
+            service: self.service(index, remote, unit, unit.is_running, !is_installed),
+            files: changed.map(|(target, _)| file_name(&target)).collect(),
+            pending: unit.newer.clone(),
+            needs_package: self.is_package_for_fallback && self.package != facts.package,
+            needs_removal,
+        })
     }
 
     fn service(&self, index: usize, remote: &Remote, unit: &Unit, is_running: bool, is_new: bool) -> Service {
@@ -171,7 +195,7 @@ pub fn role(facts: &Facts) -> Role {
     }
     let presence = facts.store().and_then(|store| store.machines.iter().find(|it| it.identity == node.identity));
     let unfit = node.problems.iter().find(|problem| problem.prevents_duty).map(|problem| &problem.what);
-    let objection = presence.and_then(|presence| presence.objection.as_ref());
+    let objection = presence.and_then(|presence| presence.objection.as_ref()).filter(|it| !it.contains(WITH_AGAVE));
     match node.role.as_str() {
         "ACTIVE" => Role::Owner,
         "STARTING" => Role::Starting("it is starting".to_owned()),
@@ -201,6 +225,9 @@ fn is_last_owner(machines: &Machines, facts: &Facts) -> bool {
 
 /// Returns whether the identity's votes are landing on chain, according to the validators' own health checks.
 pub fn votes(machines: &Machines) -> Votes {
+    if machines.is_with_agave() {
+        return Votes::WithAgave;
+    }
     let nodes: Vec<&NodeStatus> = machines.0.iter().filter_map(Remote::node).filter(|node| node.caught_up).collect();
     let store = machines.0.iter().find_map(|remote| remote.facts.as_ref()?.store());
     let record = store.and_then(|store| store.owner.as_ref());

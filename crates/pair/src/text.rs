@@ -3,6 +3,7 @@
 use {
     std::{collections::BTreeMap, net::IpAddr},
     tandem_config::args::SECRET_FLAGS,
+    tandem_env::exit::Failure,
     toml::{
         Table, Value,
         de::{DeTable, DeValue},
@@ -118,6 +119,17 @@ pub fn is_host(host: &str) -> bool {
 /// Returns whether `name` is a valid user name. A leading dash is refused, because ssh would read it as an option.
 pub fn is_user(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
+}
+
+/// Parses a flag's `[USER@]HOST` into an ssh destination and its host. The default user is that of `like`.
+pub fn place<'a>(flag: &str, given: &'a str, like: &str) -> Result<(String, &'a str), Failure> {
+    let (user, host) = given.rsplit_once('@').map_or((None, given), |(user, host)| (Some(user), host));
+    if !is_host(host) || user.is_some_and(|user| !is_user(user)) {
+        return Err(Failure::usage(format!("{flag} {given:?} names no machine"))
+            .remedy("write it as 10.0.0.4 or ubuntu@b.example"));
+    }
+    let user = user.or(like.rsplit_once('@').map(|(user, _)| user));
+    Ok((user.map_or_else(|| host.to_owned(), |user| format!("{user}@{host}")), host))
 }
 
 /// Quotes a word for a POSIX shell, unless it needs no quotes.

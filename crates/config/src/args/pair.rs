@@ -1,7 +1,7 @@
 //! Flags of `validator pair`, which sets up and manages the two machines of a failover pair.
 
 use {
-    super::{DoctorArgs, FailoverMode, PairJob, PublicCluster, RehearseArgs},
+    super::{DoctorArgs, FailoverMode, PairFallbackArgs, PairJob, PublicCluster, RehearseArgs},
     clap::{Args, Subcommand},
     std::path::PathBuf,
     tandem_types::Pubkey,
@@ -50,6 +50,9 @@ pub struct PairInitArgs {
     /// Name or address of the machine for etcd's third member
     #[arg(long, value_name = "HOST", conflicts_with = "etcd_endpoint")]
     pub third: Option<String>,
+
+    #[command(flatten)]
+    pub fallback: PairFallbackArgs,
 
     /// Longest round trip between the three machines, from which etcd's election timeout follows [default: measured if
     /// this is one of them, and else a cautious timeout of 1200 ms]

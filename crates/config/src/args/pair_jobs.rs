@@ -25,6 +25,22 @@ pub enum PairJob {
         #[command(flatten)]
         change: ChangeArgs,
     },
+    /// Move the identity to the agave fallback, between leader windows
+    Leave(ChangeArgs),
+    /// Bring the identity back from the agave fallback
+    Return {
+        /// Machine that should vote [default: the first one that is ready]
+        #[arg(long, value_name = "NAME")]
+        to: Option<String>,
+
+        /// Confirm that the lost fallback's agave has stopped for good, and return without its vote history. At a
+        /// terminal this is asked if the fallback is silent
+        #[arg(long)]
+        agave_stays_off: bool,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
     /// Bring the machines in line with the pair's folder, and restart what needs it without missing a vote
     Apply {
         /// Issue new TLS certificates first, which last a year
@@ -34,6 +50,13 @@ pub enum PairJob {
         /// Also install each machine's nftables.conf, and keep it current from then on. Check its ssh port first
         #[arg(long)]
         firewall: bool,
+
+        #[command(flatten)]
+        fallback: PairFallbackArgs,
+
+        /// Remove the fallback's service and its copy of the keys, and shut it out of etcd. agave keeps running
+        #[arg(long, conflicts_with = "fallback")]
+        no_fallback: bool,
 
         #[command(flatten)]
         change: ChangeArgs,
@@ -87,7 +110,14 @@ pub enum PairJob {
         change: ChangeArgs,
     },
     /// Kill the owner's process between its leader slots, and report the takeover and the notification
-    Drill(ChangeArgs),
+    Drill {
+        /// Freeze both validators instead, until agave takes over, and then return. The votes pause meanwhile
+        #[arg(long)]
+        fallback: bool,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
     /// Show why the owner changed, what that has cost, and what both machines logged
     Explain {
         /// The term that began with the change, as `validator failover history` lists it [default: the newest]
@@ -105,6 +135,22 @@ pub enum PairJob {
     /// Run `validator pair check` on each validator's machine (pair/check)
     #[command(hide = true)]
     CheckMachines(MachinesArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct PairFallbackArgs {
+    /// Install the service that lets this machine's agave take over when both validators fail. It may be the third
+    /// machine. It needs the Tandem package, and gets the identity's key
+    #[arg(long, value_name = "[USER@]HOST")]
+    pub fallback: Option<String>,
+
+    /// Ledger folder of that agave [default: /mnt/ledger]
+    #[arg(long, value_name = "DIR", requires = "fallback")]
+    pub agave_ledger: Option<String>,
+
+    /// User as whom that agave runs [default: sol]
+    #[arg(long, value_name = "USER", requires = "fallback")]
+    pub agave_user: Option<String>,
 }
 
 #[derive(Args, Debug)]

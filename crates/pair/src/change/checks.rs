@@ -4,7 +4,7 @@ use {
     super::Change,
     crate::{
         facts::Facts,
-        folder::{ETCD_SETTINGS, Folder, Machine, TOKEN},
+        folder::{ETCD_SETTINGS, FALLBACK_DIR, Folder, Machine, TOKEN},
         plan::Scope,
         survey::CONFIGURATION,
         text,
@@ -27,6 +27,12 @@ pub fn require_whole_edit(folder: &Folder) -> Result<(), Failure> {
 impl Change<'_> {
     /// Refuses a machine that belongs to another pair, or that is installed with another role in this one.
     pub(super) fn check_machines(&mut self) -> Result<(), Failure> {
+        // Only a lost fallback may go while it has the identity. One that ssh cannot reach may still report to etcd.
+        let is_in_use = self.machines.fallback().is_some_and(|fallback| fallback.is_sealed() && fallback.is_running);
+        if is_in_use && self.folder.machines.iter().any(|machine| machine.loses_fallback) {
+            return Err(Failure::refused("nothing was changed, because agave has the identity")
+                .remedy("run `validator pair return` first"));
+        }
         for index in 0..self.machines.0.len() {
             let remote = &self.machines.0[index];
             let (Some(facts), machine) = (&remote.facts, &remote.machine) else { continue };
@@ -42,10 +48,18 @@ impl Change<'_> {
             let is_changed = |path: &str| {
                 facts.digests.contains_key(path) && self.survey.changed(index, facts).any(|(it, _)| it == path)
             };
+            let fallback = format!("{FALLBACK_DIR}/fallback.toml");
+            if is_changed(&fallback) && self.has_other_vote_account(index, facts, &fallback) {
+                return Err(Failure::refused(format!("{place} is the fallback of another vote account"))
+                    .remedy("run `validator pair apply --no-fallback` with the folder that has installed it"));
+            }
             let has_data = facts.has_etcd_data || facts.etcd.is_running;
             let is_foreign = match machine.etcd {
                 Some(_) => has_data && differs(TOKEN),
-                None => is_changed("/etc/tandem/validator-keypair.json") && self.has_other_vote_account(index, facts),
+                None => {
+                    is_changed("/etc/tandem/validator-keypair.json")
+                        && self.has_other_vote_account(index, facts, CONFIGURATION)
+                }
             };
             let has_other_authority = facts.has_etcd_data && is_changed("/etc/etcd/etcd-ca.pem");
             let has_other_part = remote.view.is_some() && differs("ETCD_NAME");
@@ -77,10 +91,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn has_other_vote_account(&self, index: usize, facts: &Facts) -> bool {
-        let wanted = self.survey.changed(index, facts).find(|(target, _)| target == CONFIGURATION);
+    fn has_other_vote_account(&self, index: usize, facts: &Facts, path: &str) -> bool {
+        let wanted = self.survey.changed(index, facts).find(|(target, _)| target == path);
         let wanted = wanted.map(|(_, file)| String::from_utf8_lossy(&file.bytes).into_owned());
-        let differences = wanted.map(|wanted| text::differences(CONFIGURATION, facts.text(CONFIGURATION), &wanted));
+        let differences = wanted.map(|wanted| text::differences(path, facts.text(path), &wanted));
         differences.into_iter().flatten().any(|(key, _)| key == "vote-account")
     }
 
@@ -90,8 +104,9 @@ impl Change<'_> {
         for (index, remote) in self.machines.0.iter().enumerate() {
             let Some(facts) = &remote.facts else { continue };
             let is_text = |target: &str| facts.texts.contains_key(target) && !target.ends_with(".pem");
-            let is_set_up =
-                facts.digests.contains_key(CONFIGURATION) || facts.digests.contains_key("/etc/etcd/member.pem");
+            let is_set_up = facts.digests.contains_key(CONFIGURATION)
+                || facts.digests.contains_key("/etc/etcd/member.pem")
+                || remote.machine.is_only_fallback();
             for (target, file) in self.survey.changed(index, facts).filter(|(target, _)| is_set_up && is_text(target)) {
                 let place = format!("{target} on the {}", remote.machine.name);
                 let is_edited = facts.is_edited(&target);
@@ -134,7 +149,9 @@ impl Change<'_> {
             let remote = &mut self.machines.0[index];
             if touched.contains(&index) && !remote.machine.is_retired {
                 let firewall = firewalls.contains(&index).then_some(["staged", "check_firewall"].as_slice());
-                for check in [["staged", "check_machine", "--check"].as_slice()].into_iter().chain(firewall) {
+                let fallback = remote.machine.has_fallback.then_some(["staged", "check_fallback"].as_slice());
+                let machine = Some(["staged", "check_machine", "--check"].as_slice());
+                for check in [machine, firewall, fallback].into_iter().flatten() {
                     remote.run(check).map_err(|failure| Failure {
                         what: format!("nothing was installed; {}", failure.what),
                         ..failure

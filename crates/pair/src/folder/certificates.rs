@@ -43,21 +43,33 @@ impl Folder {
 
     /// Makes etcd reject all client certificates issued so far, from its next restart on.
     ///
-    /// etcd admits only clients whose certificate has a configured host name. This picks a new name, and reissues both
-    /// validators' certificates with it. A revocation list is not used, as it could miss a since-renewed certificate.
+    /// etcd admits only clients whose certificate has a configured host name. This picks a new name, and reissues the
+    /// clients' certificates with it. A revocation list is not used, as it could miss a since-renewed certificate.
     pub fn rotate_client_name(&mut self) -> Result<(), Failure> {
         let (issuer, name) =
             (self.issuer()?, format!("validator-{:.8}.tandem.invalid", random_instance_id().to_string()));
         let machines: Vec<Machine> = self.current().cloned().collect();
-        for machine in machines.iter().filter(|machine| machine.has_validator) {
-            let stem = format!("{}/tandem/validator", machine.name);
+        for stem in self.stems(&CLIENTS) {
             self.reissue(&issuer, &stem, |names| names.into_iter().chain([name.clone()]).collect())?;
         }
-        machines.iter().try_for_each(|machine| {
+        machines.iter().filter(|machine| machine.etcd.is_some()).try_for_each(|machine| {
             self.edit(&format!("{}/etcd/default", machine.name), |settings| {
                 text::set_variable(settings, "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", &name)
             })
         })
+    }
+
+    /// Issues a certificate for the fallback, with the names by which etcd admits the primary.
+    pub(super) fn issue_client_certificate(&mut self, stem: &str) -> Result<(), Failure> {
+        let mut model = self.certificate(&format!("{}/tandem/validator", self.primary()?.name))?;
+        model.common_name = Some("fallback".to_owned());
+        self.issue(&self.issuer()?, stem, &model)
+    }
+
+    /// Returns the paths, without `.pem`, of the machines' existing certificates of these kinds.
+    fn stems(&self, kinds: &[&str]) -> Vec<String> {
+        let stems = self.current().flat_map(|it| kinds.iter().map(move |kind| format!("{}/{kind}", it.name)));
+        stems.filter(|stem| self.has(&format!("{stem}.pem"))).collect()
     }
 
     fn issuer(&self) -> Result<Issuer, Failure> {
@@ -69,9 +81,7 @@ impl Folder {
     }
 
     fn reissue_all(&mut self, issuer: &Issuer) -> Result<(), Failure> {
-        let stems =
-            self.current().flat_map(|it| ["etcd/member", "tandem/validator"].map(|stem| format!("{}/{stem}", it.name)));
-        let stems: Vec<String> = stems.filter(|stem| self.has(&format!("{stem}.pem"))).collect();
+        let stems = [self.stems(&["etcd/member"]), self.stems(&CLIENTS)].concat();
         stems.iter().try_for_each(|stem| self.reissue(issuer, stem, |names| names))
     }
 
@@ -83,7 +93,11 @@ impl Folder {
     ) -> Result<(), Failure> {
         let mut old = self.certificate(stem)?;
         old.names = names(old.names);
-        let issued = issuer.renew(&old, stem, DAYS)?;
+        self.issue(issuer, stem, &old)
+    }
+
+    fn issue(&mut self, issuer: &Issuer, stem: &str, model: &Certificate) -> Result<(), Failure> {
+        let issued = issuer.renew(model, stem, DAYS)?;
         self.write(&format!("{stem}-key.pem"), issued.key);
         self.write(&format!("{stem}.pem"), issued.certificate);
         Ok(())
@@ -95,5 +109,6 @@ impl Folder {
     }
 }
 
+const CLIENTS: [&str; 2] = ["tandem/validator", "fallback/validator"];
 const DAYS: u32 = 365;
 const AUTHORITY_DAYS: u32 = 3_650;

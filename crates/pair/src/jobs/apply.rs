@@ -10,20 +10,34 @@ use {
     },
     base64::{Engine, engine::general_purpose::STANDARD},
     std::{fs::File, io::Read, path::Path},
-    tandem_config::args::ChangeArgs,
+    tandem_config::args::{ChangeArgs, PairFallbackArgs},
     tandem_env::exit::{Failure, Status},
     tandem_types::Signer,
     toml::Value,
 };
 
-/// Runs `validator pair apply`.
-pub fn apply(renews: bool, installs_firewall: bool, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+/// Runs `validator pair apply`. `fallback` is `None` if the fallback is to be removed.
+pub fn apply(
+    renews: bool,
+    installs_firewall: bool,
+    fallback: Option<&PairFallbackArgs>,
+    args: &ChangeArgs,
+    out: &mut Output,
+) -> Result<(), Failure> {
     let mut folder = Folder::lock(&args.folder.dir)?;
+    match fallback {
+        Some(fallback) => folder.add_fallback(fallback)?,
+        None => folder.remove_fallback()?,
+    }
     if renews {
         folder.renew_certificates()?;
     }
     folder.update_firewalls(installs_firewall)?;
     let mut change = Change::begin(folder, &[], Scope::Apply, out)?;
+    if let Some(index) = change.folder.fallback().filter(|_| fallback.is_some_and(|it| it.fallback.is_some())) {
+        // Other changes go on without the fallback's machine, but this one must reach it.
+        change.machines.0[index].run(&["true"])?;
+    }
     change.installs_firewall = installs_firewall;
     change.run(args.dry_run)
 }
@@ -37,7 +51,8 @@ pub fn upgrade(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(), F
         return Err(unreadable(&"this is not a Debian package").remedy("scripts/package builds one"));
     }
     let mut change = Change::begin(Folder::lock(&args.folder.dir)?, &[], Scope::Apply, out)?;
-    for index in validators(&change) {
+    change.survey.is_package_for_fallback = true;
+    for index in validators(&change).into_iter().chain(reached_fallback(&change)) {
         let remote = &mut change.machines.0[index];
         change.out.line_for(&remote.machine.name, "copy and check the package");
         remote.run(&["upload"])?;
@@ -67,6 +82,13 @@ pub fn rollback(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     for (index, _) in indexes.into_iter().zip(&packages).filter(|(_, (installed, _))| installed != target) {
         check_package(&mut change, index, PREVIOUS)?;
     }
+    // A fallback that was added after the upgrade has no earlier package, and keeps its own.
+    if let Some(index) = reached_fallback(&change)
+        && change.machines.0[index].run(&["saved_package", PREVIOUS])? == target
+    {
+        check_package(&mut change, index, PREVIOUS)?;
+        change.survey.is_package_for_fallback = true;
+    }
     change.survey.package = Some(target.to_owned());
     install(&mut change, Package { wanted: PREVIOUS, replaced: "newer" }, args)
 }
@@ -95,6 +117,10 @@ fn install(change: &mut Change<'_>, package: Package, args: &ChangeArgs) -> Resu
     change.out.set("package", wanted);
     change.package = Some(package);
     change.run(args.dry_run)
+}
+
+fn reached_fallback(change: &Change<'_>) -> Option<usize> {
+    change.folder.fallback().filter(|index| change.machines.0[*index].facts.is_some())
 }
 
 fn validators(change: &Change<'_>) -> Vec<usize> {
@@ -137,6 +163,9 @@ pub fn add_voter(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(),
         folder.write(&machine.toml(), edited);
     }
     out.line(&format!("Authorized voter: {}", voter.pubkey()));
+    if folder.fallback().is_some() {
+        out.warn("the fallback's agave needs this key too: add it with --authorized-voter, and restart agave");
+    }
     out.set("voter", voter.pubkey().to_string());
     Change::begin(folder, &[], Scope::Apply, out)?.run(args.dry_run)
 }

@@ -28,13 +28,13 @@ pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     machines.require_all()?;
     machines.lock()?;
     let (owner, standby) = require_healthy(&mut machines)?;
+    require_automatic(&machines.0[standby])?;
     let [old, new] = [owner, standby].map(|index| folder.machines[index].name.clone());
     let plan = [
         format!("{old}: kill the validator, outside the identity's leader slots"),
         format!("{new}: take over by itself"),
     ];
-    out.line(&format!("Plan:\n  1. {}\n  2. {}", plan[0], plan[1]));
-    out.set("plan", plan);
+    out.plan(&plan);
     if args.dry_run {
         return Ok(());
     }
@@ -61,7 +61,7 @@ pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
 }
 
 /// Returns the indexes of the voting machine and the standby. Fails unless the pair is healthy.
-fn require_healthy(machines: &mut Machines) -> Result<(usize, usize), Failure> {
+pub fn require_healthy(machines: &mut Machines) -> Result<(usize, usize), Failure> {
     let began = Instant::now();
     machines.refresh();
     while survey::votes(machines) == Votes::Unproven && began.elapsed() < RECOVERY_MAX {
@@ -72,18 +72,21 @@ fn require_healthy(machines: &mut Machines) -> Result<(usize, usize), Failure> {
         |remote: &Remote| remote.facts.as_ref().is_some_and(|it| it.has_systemd && survey::role(it) == Role::Ready);
     let found =
         machines.owner().zip(machines.0.iter().position(is_ready)).filter(|_| survey::votes(machines) == Votes::Count);
-    let (owner, standby) = found.ok_or_else(|| {
+    found.ok_or_else(|| {
         Failure::refused("a drill needs an owner whose votes count, a standby that is ready, and systemd on both")
             .remedy("see `validator pair status`")
-    })?;
-    let facts = machines.0[standby].facts.as_ref().expect("invariant: a ready standby has answered");
+    })
+}
+
+fn require_automatic(standby: &Remote) -> Result<(), Failure> {
+    let facts = standby.facts.as_ref().expect("invariant: a ready standby has answered");
     if facts.node().is_none_or(|node| !node.failover.auto) || facts.store().is_some_and(|store| store.held) {
         return Err(Failure::refused("automatic failover is off or on hold, so the standby would not take over")
             .remedy(
                 "set failover = \"auto\" and run `validator pair apply`, or practise with `validator pair handover`",
             ));
     }
-    Ok((owner, standby))
+    Ok(())
 }
 
 fn await_takeover(standby: &mut Remote) -> Option<u64> {

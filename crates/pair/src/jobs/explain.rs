@@ -20,7 +20,7 @@ struct Event {
 /// Runs `validator pair explain`.
 pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
     let folder = Folder::open(&args.dir)?;
-    let mut machines = Machines::connect(&folder, |machine| machine.has_validator).without_etcd();
+    let mut machines = Machines::connect(&folder, |it| it.has_validator || it.has_fallback).without_etcd();
     machines.refresh();
     let mut claims: Vec<HistoryEntry> =
         machines.history()?.entries.into_iter().filter(|it| it.term.is_some()).collect();
@@ -37,12 +37,17 @@ pub fn explain(term: Option<u64>, args: &PairFolderArgs, out: &mut Output) -> Re
         let end = before.failure.clone().or(before.ended.as_deref().map(in_plain_words));
         out.line(&format!("Before: {}: {}", before.host, end.as_deref().unwrap_or("it has not reported a cause")));
     }
-    out.line(&format!("Cost:   {}", claim.cost.map_or("not recorded".to_owned(), |cost| cost.to_string())));
+    let unknown = match claim.is_return_step() {
+        true => "part of the next owner's term",
+        false if machines.is_with_agave() => "not recorded; a validator counts it once it has replayed those slots",
+        false => "not recorded",
+    };
+    out.line(&format!("Cost:   {}", claim.cost.map_or(unknown.to_owned(), |cost| cost.to_string())));
 
     let at = claim.at_unix_ms / 1_000;
     let [from, to] = [at.saturating_sub(SECONDS_BEFORE), at + SECONDS_AFTER].map(|time| time.to_string());
     let mut events = Vec::new();
-    for remote in machines.0.iter_mut().filter(|remote| remote.machine.has_validator) {
+    for remote in machines.0.iter_mut().filter(|remote| remote.machine.has_validator || remote.machine.has_fallback) {
         let name = remote.machine.label();
         match remote.run(&["log_between", &from, &to]) {
             Ok(log) => events.extend(log.lines().filter_map(|line| event(line, &name, claim.at_unix_ms))),
@@ -70,7 +75,7 @@ fn event(line: &str, machine: &str, claimed_at_ms: u64) -> Option<Event> {
     let is_wanted = match program.split('[').next()? {
         "etcd" => has(&["elected leader", "lost leader", "changed leader"]),
         "systemd" => has(&["Main process exited", "Watchdog", "Stopping", "Starting"]),
-        _validator => has(&["role ", "WARN", "ERROR", "stopping", "error:", "panicked"]),
+        _validator => has(&["role ", "WARN", "ERROR", "stopping", "error:", "panicked", "agave", "sealed", "Tandem"]),
     };
     // The validator's own lines begin with the time too.
     let has_time = text.starts_with(|first: char| first.is_ascii_digit()) && text.find('Z') < text.find(' ');

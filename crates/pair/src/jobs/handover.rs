@@ -6,6 +6,7 @@ use {
         thread,
         time::{Duration, Instant},
     },
+    tandem_admin::store_inspector::terms::SlotCounts,
     tandem_config::args::ChangeArgs,
     tandem_env::exit::Failure,
 };
@@ -16,6 +17,9 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
     let named = to.map(|name| folder.find(name)).transpose()?;
     let mut machines = Machines::connect(&folder, |machine| machine.has_validator).without_etcd();
     machines.refresh();
+    if machines.is_with_agave() {
+        return Err(Failure::refused("agave has the identity").remedy("run `validator pair return`"));
+    }
     let owner = machines.owner();
     let role = |index: usize| machines.0[index].facts.as_ref().map(survey::role);
     let standbys = (0..machines.0.len()).filter(|index| Some(*index) != owner && !folder.machines[*index].is_retired);
@@ -40,24 +44,28 @@ pub fn handover(to: Option<&str>, gap_slots: Option<u64>, args: &ChangeArgs, out
         }
         out.warn(&format!("the {name} may not be able to vote: {why}"));
     }
-    let step = format!("{name}: take over the identity, outside its leader slots");
-    out.line(&format!("Plan:\n  1. {step}"));
-    out.set("plan", [step]);
+    out.plan(&[format!("{name}: take over the identity, outside its leader slots")]);
     if args.dry_run {
         return Ok(());
     }
     machines.await_gap_of(gap_slots);
     take_over(&mut machines.0[index])?;
+    report_owner(&mut machines, index, out);
+    Ok(())
+}
+
+/// Prints that the machine `index` has taken over, and what that has cost.
+pub fn report_owner(machines: &mut Machines, index: usize, out: &mut Output) {
+    let name = machines.0[index].machine.name.clone();
     let term = machines.0[index].status().and_then(|node| node.term).unwrap_or_default();
     out.line(&format!("The {name} votes, in term {term}."));
     out.set("owner", name);
     out.set("term", term);
-    report_cost(&mut machines, term, out);
-    Ok(())
+    report_cost(machines, term, out);
 }
 
 /// Prints the votes and blocks missed in the takeover that began `term`, once the slots around it are finalized.
-pub fn report_cost(machines: &mut Machines, term: u64, out: &mut Output) {
+pub fn report_cost(machines: &mut Machines, term: u64, out: &mut Output) -> Option<SlotCounts> {
     let (began, mut cost) = (Instant::now(), None);
     let is_recorded = machines.0.iter().any(|remote| remote.changes.is_some());
     while is_recorded && cost.is_none() && began.elapsed() < COST_TIME_MAX {
@@ -72,6 +80,7 @@ pub fn report_cost(machines: &mut Machines, term: u64, out: &mut Output) {
         None if is_recorded => "The cost is not known yet; `validator pair explain` shows it later.".to_owned(),
         None => "The cost is not known, because this version of the validators does not record it.".to_owned(),
     });
+    cost
 }
 
 const COST_TIME_MAX: Duration = Duration::from_secs(60);

@@ -20,22 +20,24 @@ use {
 pub fn replace(name: &str, with: &str, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
     let mut folder = Folder::lock(&args.folder.dir)?;
     let old = folder.machines[folder.find(name)?].clone();
+    if old.is_only_fallback() {
+        return Err(Failure::usage("a fallback is moved in two steps")
+            .remedy("run `validator pair apply --no-fallback`, and then `validator pair apply --fallback HOST`"));
+    }
     if old.etcd.is_none() {
         return Err(Failure::refused("this pair uses an etcd of your own, so Tandem cannot shut the old machine out")
             .remedy("revoke its certificate, put the new machine into pair/machines, and run `validator pair apply`"));
     }
-    let (user, host) = with.rsplit_once('@').map_or((None, with), |(user, host)| (Some(user), host));
-    if !text::is_host(host) || user.is_some_and(|user| !text::is_user(user)) {
-        return Err(Failure::usage(format!("--with {with:?} names no machine"))
-            .remedy("write it as 10.0.0.4 or ubuntu@b.example"));
-    }
+    let (place, host) = text::place("--with", with, &old.place)?;
     if let Some(other) = folder.current().find(|it| it.name != name && it.host().eq_ignore_ascii_case(host)) {
         return Err(Failure::usage(format!("{host} is the {} already", other.name))
             .remedy("each machine needs a host of its own, because etcd must survive the loss of any one"));
     }
-    let user = user.or(old.place.rsplit_once('@').map(|(user, _)| user));
-    let place = user.map_or_else(|| host.to_owned(), |user| format!("{user}@{host}"));
     if needs_edit(&folder, &old, &place, host)? {
+        if old.has_fallback {
+            out.warn("the fallback leaves with the old machine; `validator pair apply --fallback HOST` adds a new one");
+            folder.remove_fallback()?;
+        }
         edit(&mut folder, &old, &place, host)?;
     }
     Change::begin(folder, &[], Scope::Apply, out)?.run(args.dry_run)
@@ -67,7 +69,7 @@ fn edit(folder: &mut Folder, old: &Machine, place: &str, host: &str) -> Result<(
         format!("{retired}{name} {}{}\n", old.place, if is_gone { format!(" {LOST}") } else { String::new() }),
     );
 
-    // A rescue has shut a lost machine out already, and the third machine never had a client certificate.
+    // A rescue has shut a lost machine out already, and only a fallback gives the third one a client certificate.
     if old.has_validator && !old.is_lost {
         folder.rotate_client_name()?;
     }
@@ -77,7 +79,7 @@ fn edit(folder: &mut Folder, old: &Machine, place: &str, host: &str) -> Result<(
         folder.replace(&standby_key, Some(serde_json::json!(Keypair::new().to_bytes().as_slice()).to_string().into()));
     }
     // The machine's own etcd settings hold its old host, so they come last.
-    let mut machines: Vec<Machine> = folder.current().cloned().collect();
+    let mut machines: Vec<Machine> = folder.current().filter(|it| !it.is_only_fallback()).cloned().collect();
     machines.sort_by_key(|machine| machine.name == *name);
     let configurations = machines.iter().filter(|machine| machine.has_validator).map(Machine::toml);
     for path in configurations.chain(machines.iter().map(|machine| format!("{}/etcd/default", machine.name))) {

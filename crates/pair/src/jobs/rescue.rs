@@ -5,6 +5,7 @@
 //! so the chain must show no recent vote of the identity, and the operator must agree to wipe them.
 
 use {
+    super::fallback::take_back,
     crate::{
         folder::{DATA_DIR, Folder, LOST, Machine, RESCUE, RETIRED, TOKEN},
         machines::{Machines, Remote},
@@ -20,6 +21,7 @@ use {
     },
     tandem_admin::store_inspector::report::RecoverReport,
     tandem_config::args::ChangeArgs,
+    tandem_coordination::fallback::WITH_AGAVE,
     tandem_env::{
         exit::{Failure, Status},
         random_instance_id, wall_clock,
@@ -67,7 +69,12 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     if journal.is_none() {
         machines.refresh();
         require_lost(&machines, index)?;
+        require_agave_off(&mut machines)?;
     }
+    // The fallback's own machine stays in the pair, unless it cannot show that agave is off.
+    let others = machines.0.iter().filter(|it| !it.machine.is_only_fallback() || it.error.is_some());
+    let others = others.map(|remote| &remote.machine).filter(|other| other.name != name && !other.is_retired);
+    let others = others.map(Machine::host).collect::<Vec<_>>().join(" and ");
     let survivor = &mut machines.0[index];
     let is_resumed = journal.is_some();
     let old_data_dir = machine.setting(DATA_DIR).to_owned();
@@ -75,8 +82,6 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     if journal.closed.is_none() {
         require_silence(survivor, out)?;
     }
-    let others: Vec<&str> = folder.current().filter(|other| other.name != name).map(|other| other.host()).collect();
-    let others = others.join(" and ");
     out.line("Plan:");
     (1..).zip(PLAN).for_each(|(number, step)| out.line(&format!("{number:>3}. {name}: {step}")));
     out.set("plan", PLAN);
@@ -84,8 +89,8 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
         return Ok(());
     }
     if !is_resumed && !is_confirmed {
-        out.line(&format!("If {others} both boot again with their disks, they form a second pair and vote twice."));
-        if out.ask("Type \"wiped\" to confirm that both will be wiped before they boot:").as_deref() != Some("wiped") {
+        out.line(&format!("If {others} boot again with their disks, they form a second pair and vote twice."));
+        if out.ask("Type \"wiped\" to confirm that they will be wiped before they boot:").as_deref() != Some("wiped") {
             return Err(Failure::refused(
                 "nothing was changed, because it is not confirmed that the others will be wiped",
             )
@@ -113,6 +118,9 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
     out.set("owner", name);
     out.line(&format!("The {name} votes. Wipe {others} before they boot."));
     out.line("It has no standby yet, so run `validator pair replace NAME --with HOST` for each of the two.");
+    if folder.current().any(Machine::is_only_fallback) {
+        out.line("That also gives the fallback its new certificate. Its agave may start again with the unstaked key.");
+    }
     Ok(())
 }
 
@@ -134,6 +142,17 @@ fn require_lost(machines: &Machines, survivor: usize) -> Result<(), Failure> {
             ))
             .remedy("bring its member back with `pair/install NAME`, or wipe it"));
         }
+    }
+    Ok(())
+}
+
+/// Fails if the fallback's agave runs. The survivor may have missed the seal, so only a stop ends its right to vote.
+fn require_agave_off(machines: &mut Machines) -> Result<(), Failure> {
+    for remote in machines.0.iter_mut().filter(|remote| remote.facts.is_some()) {
+        remote.run(&["is_agave_off"]).map_err(|_| {
+            Failure::refused(format!("agave on {} may have the identity", remote.machine.host()))
+                .remedy("stop it for the time of the rescue")
+        })?;
     }
     Ok(())
 }
@@ -180,7 +199,7 @@ fn edit_folder(folder: &mut Folder, journal: &Journal) -> Result<(), Failure> {
     folder.replace_authority()?;
     let id = random_instance_id().to_string();
     let parent = journal.old_data_dir.rsplit_once('/').map_or("", |(parent, _)| parent);
-    for Machine { name, .. } in folder.current().cloned().collect::<Vec<_>>() {
+    for Machine { name, .. } in folder.current().filter(|it| !it.is_only_fallback()).cloned().collect::<Vec<_>>() {
         folder.edit(&format!("{name}/etcd/default"), |settings| {
             let settings = text::set_variable(settings, TOKEN, &format!("tandem-{id}"));
             text::set_variable(&settings, DATA_DIR, &format!("{parent}/tandem-{id:.8}"))
@@ -262,6 +281,9 @@ fn resume_voting(survivor: &mut Remote, closed: Slot, out: &mut Output) -> Resul
             return Ok(());
         } else if node.term.is_some() {
             Err(Failure::failed("no new vote is on chain yet"))
+        } else if known.quarantined.as_deref() == Some(WITH_AGAVE) {
+            // agave was found stopped, or is on a machine that will be wiped.
+            take_back(survivor, true)
         } else if node.quarantine.is_none() {
             take_over(survivor)
         } else if node.standing.is_some() {
@@ -281,7 +303,8 @@ fn run(etcd: &mut EtcdKv, txn: &Txn) -> Result<Vec<KeyValue>, Failure> {
     Ok(reply.reads.concat())
 }
 
-fn retry<T>(time_max: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+/// Repeats `attempt` until it succeeds or `time_max` has passed.
+pub fn retry<T>(time_max: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
     let began = Instant::now();
     loop {
         match attempt() {

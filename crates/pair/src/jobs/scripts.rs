@@ -40,6 +40,12 @@ pub fn install(args: &MachinesArgs, out: &mut Output) -> Result<(), Failure> {
 pub fn copy(args: &MachinesArgs, out: &mut Output) -> Result<(), Failure> {
     let folder = Folder::open(&args.folder.dir).map_err(as_failed)?;
     for machine in select(&folder, args)? {
+        if machine.has_fallback {
+            out.warn("the fallback service is not copied, because only pair/install can install it");
+        }
+        if machine.is_only_fallback() {
+            continue;
+        }
         // The keys are links, and a broken one must not end in a partial copy.
         folder.files(&machine).map_err(as_failed)?;
         let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("cannot copy to {}: {why}", machine.place));

@@ -12,7 +12,10 @@ use {
     tandem_config::args::PairFolderArgs,
     tandem_env::exit::Failure,
     tandem_etcd::Certificate,
-    tandem_status::{check::Level, health::Health},
+    tandem_status::{
+        check::{Check, FALLBACK, Level, STANDBY, VOTING, bad, fine},
+        health::{FallbackReport, Health},
+    },
 };
 
 #[derive(Serialize)]
@@ -39,11 +42,17 @@ pub fn status(args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
     machines.refresh();
     let survey = Survey::new(&folder, &machines, Scope::Apply).unwrap_or_else(|failure| {
         out.warn(&format!("the files are not compared: {failure}"));
-        let files = machines.0.iter().map(|_| Vec::new()).collect();
-        Survey { files, scope: Scope::Apply, package: None, to_enable: Default::default() }
+        Survey::of(machines.0.iter().map(|_| Vec::new()).collect(), Scope::Apply)
     });
     let state = survey.state(&machines);
-    let rows: Vec<Row> = machines.0.iter().zip(&state.machines).map(|(remote, machine)| row(remote, machine)).collect();
+    let mut rows: Vec<Row> = machines.0.iter().zip(&state.machines).map(|(remote, it)| row(remote, it)).collect();
+    // A service that has never reached etcd is known only to the folder.
+    let unheard =
+        |index: usize| FallbackReport { name: format!("agave on {}", rows[index].host), ..Default::default() };
+    let fallback = machines.fallback().cloned().or_else(|| folder.fallback().map(unheard));
+    if let Some((index, fallback)) = folder.fallback().zip(fallback.as_ref()) {
+        add_fallback(&mut rows[index], fallback, state.machines[index].fallback.as_ref());
+    }
     print_table(&rows, out);
     for Row { name, error, unsaved_voters, .. } in &rows {
         error.iter().for_each(|error| out.line(&format!("{name}: {error}")));
@@ -60,11 +69,43 @@ pub fn status(args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
         out.line("A rescue is unfinished: run `validator pair rescue` again.");
     }
     out.set("machines", rows);
-    out.set("owner", machines.owner().map(|index| &state.machines[index].name));
+    out.set("fallback", &fallback);
+    let owner = if machines.is_with_agave() { folder.fallback() } else { machines.owner() };
+    out.set("owner", owner.map(|index| &state.machines[index].name));
     let verdicts = machines.0.iter().filter(|remote| !remote.machine.is_retired).filter_map(|remote| remote.node());
     let worst = verdicts.max_by_key(|node| (node.health.level == Level::Bad, node.caught_up, node.health.level));
-    out.set("health", worst.map(|node| &node.health));
-    print_verdict(worst.map(|node| &node.health), out)
+    let health = with_fallback(worst.map(|node| node.health.clone()), fallback.as_ref());
+    out.set("health", &health);
+    print_verdict(health.as_ref(), out)
+}
+
+/// Completes the validators' verdict with the fallback's state. If no validator answers, that is all there is.
+fn with_fallback(health: Option<Health>, fallback: Option<&FallbackReport>) -> Option<Health> {
+    let Some(fallback) = fallback else { return health };
+    let named = |name: &str, check| Check { name: name.to_owned(), ..check };
+    let mut checks = health.map(|health| health.checks).unwrap_or_else(|| {
+        let voting = fallback.is_voting().then(|| named(VOTING, fine(format!("{} votes", fallback.name))));
+        let remedy = "`validator pair explain` shows their logs; `validator pair upgrade` or `apply` starts them";
+        voting.into_iter().chain([named(STANDBY, bad("no validator answers", remedy))]).collect()
+    });
+    if checks.iter().all(|check| check.name != FALLBACK) {
+        checks.push(fallback.check(!fallback.is_voting()));
+    }
+    Some(Health { level: checks.iter().map(|check| check.level).max()?, checks })
+}
+
+fn add_fallback(row: &mut Row, fallback: &FallbackReport, service: Option<&plan::Fallback>) {
+    let role = match fallback.role() {
+        "ACTIVE" => "OWNER",
+        "FALLBACK" if fallback.problem.is_some() => "UNFIT",
+        "FALLBACK" => "fallback",
+        other => other,
+    };
+    row.role.get_or_insert_with(|| role.to_owned());
+    row.slots_behind = fallback.agave_slots_behind;
+    row.version = fallback.agave_version.as_ref().map(|version| format!("agave {version}"));
+    row.changed_files.extend(service.iter().flat_map(|service| service.files.clone()));
+    row.pending.extend(service.iter().flat_map(|service| service.pending.clone()));
 }
 
 fn row(remote: &Remote, machine: &plan::Machine) -> Row {
@@ -160,4 +201,20 @@ fn print_verdict(health: Option<&Health>, out: &mut Output) -> Result<(), Failur
         check.remedy.iter().for_each(|remedy| out.line(&format!("  to fix {}: {remedy}", check.name)));
     }
     if is_red { Err(Failure::failed("the verdict is red")) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use {super::*, crate::facts::Facts};
+
+    #[test]
+    fn without_a_validator_the_verdict_still_says_that_agave_votes() {
+        let fallback = r#"{"name":"agave on c","is_running":true,"has_identity":true,"are_votes_landing":true"#;
+        let facts =
+            Facts::parse(&format!(r#"status {{"node":null,"store":{{"fallback":{fallback},"phase":"voting"}}}}}}"#));
+        let health = with_fallback(None, facts.fallback.as_ref()).unwrap();
+        assert!(health.headline().text.starts_with("agave on c votes; no validator answers"), "{health:?}");
+        assert!(health.level == Level::Bad && format!("{health:?}").contains("pair return"));
+        assert_eq!(with_fallback(None, Facts::parse(r#"status {"node":null,"store":{}}"#).fallback.as_ref()), None);
+    }
 }

@@ -23,6 +23,7 @@ fn healthy() -> State {
         is_retired: false,
         etcd: Some(etcd.clone()),
         validator: role.map(validator),
+        fallback: None,
     });
     let member = |index: usize| Member {
         id: index as u64,
@@ -132,6 +133,58 @@ fn no_member_restarts_while_another_is_down_and_a_disabled_service_stays_off() {
     let (steps, end) = steps(&state);
     assert_eq!(steps, [Step::InstallFiles(1)]);
     assert!(matches!(end, Decision::Refuse(why) if why.contains("third is down")));
+}
+
+fn fallback(state: &mut State) -> &mut Fallback {
+    let (service, files, pending) = (Service::Running, vec![], vec![]);
+    let idle = Fallback { service, files, pending, needs_package: false, needs_removal: false };
+    state.machines[2].fallback.get_or_insert(idle)
+}
+
+/// Returns a pair whose identity is with agave, and both of whose validators are in this state.
+fn with_agave(service: Service, role: &Role) -> State {
+    let mut state = State { votes: Votes::WithAgave, ..healthy() };
+    for it in state.machines.iter_mut().flat_map(|machine| &mut machine.validator) {
+        (it.service, it.role, it.is_last_owner) = (service, role.clone(), false);
+    }
+    state
+}
+
+#[test]
+fn while_agave_votes_a_package_goes_to_one_machine_after_the_other_without_a_handover() {
+    use Step::*;
+    let stuck = Role::Starting("it is behind".into());
+    for (service, role) in [(Service::Stopped, &stuck), (Service::Running, &stuck), (Service::Running, &Role::Ready)] {
+        let mut state = with_agave(service, role);
+        [0, 1].into_iter().for_each(|index| validator(&mut state, index).needs_package = true);
+        fallback(&mut state).needs_package = true;
+        let start = if service == Service::Stopped { StartValidator } else { RestartValidator };
+        let expected = [InstallPackage(0), start(0), InstallPackage(1), start(1), InstallPackage(2), StartFallback(2)];
+        assert_eq!(steps(&state), (expected.to_vec(), Decision::Done));
+
+        expected[..2].iter().for_each(|step| state.predict(*step));
+        assert_eq!(state.next(), Decision::Wait(Wait::Validator(0)));
+        validator(&mut state, 0).has_crashed = true;
+        assert_eq!(state.next(), Decision::GiveUp(0));
+    }
+}
+
+#[test]
+fn the_fallback_gets_its_certificate_before_etcd_restarts_even_if_no_validator_can_run() {
+    use Step::*;
+    let mut state = with_agave(Service::Stopped, &Role::Changing);
+    [0, 1].into_iter().for_each(|index| validator(&mut state, index).has_crashed = true);
+    (fallback(&mut state).files, etcd(&mut state, 0).pending) = (words(true), words(true));
+    assert_eq!(steps(&state), (vec![InstallFallback(2), StartFallback(2), RestartEtcd(0)], Decision::GiveUp(0)));
+}
+
+#[test]
+fn a_fallback_is_neither_removed_nor_shut_out_while_it_has_the_identity() {
+    let mut state = with_agave(Service::Running, &Role::Ready);
+    (fallback(&mut state).needs_removal, etcd(&mut state, 0).pending) = (true, words(true));
+    assert!(matches!(steps(&state), (steps, Decision::Refuse(why)) if steps.is_empty() && why.contains("pair return")));
+    state.votes = Votes::Count;
+    assert_eq!(steps(&state), (vec![Step::RemoveFallback(2), Step::RestartEtcd(0)], Decision::Done));
 }
 
 fn any_service() -> impl Strategy<Value = Service> {

@@ -23,6 +23,15 @@ impl State {
     }
 
     fn update(&self, index: usize, validator: &Validator) -> Option<Decision> {
+        // While agave votes, a package still has to work on one validator before the other gets it.
+        let is_on_trial = |it: &Validator| {
+            it.has_crashed
+                || !it.needs_package && (it.is_starting() || it.service == Service::Stopped || self.is_outdated(it))
+        };
+        let is_second = validator.needs_package && self.own_validators().any(|(_, other)| is_on_trial(other));
+        if self.votes == Votes::WithAgave && (validator.has_crashed || is_second) {
+            return None;
+        }
         let is_outdated = self.is_outdated(validator);
         if is_outdated {
             if validator.role == Role::Owner {
@@ -75,7 +84,7 @@ impl State {
         if self.scope != Scope::Apply {
             return None;
         }
-        let is_starting = |it: &Validator| it.service == Service::Running && matches!(it.role, Role::Starting(_));
+        let is_starting = |it: &Validator| it.is_starting() && !it.has_crashed && !it.needs_package;
         let quorum = self.lacks_quorum().then_some(Wait::Quorum);
         let member = self.starting_member().map(|member| Wait::Member(member.id));
         let validator = self.own_validators().find(|(_, it)| is_starting(it)).map(|(index, _)| Wait::Validator(index));
@@ -102,7 +111,8 @@ impl State {
             it.files.is_empty() && (it.service != Service::Running || it.reloadable.is_empty() && !self.is_outdated(it))
         };
         let has_old_one = self.retired_validator().is_some() || self.has_unreachable_owner;
-        !has_old_one && self.own_validators().all(|(_, validator)| is_prepared(validator))
+        let has_old_fallback = self.machines.iter().flat_map(|it| &it.fallback).any(|it| it.needs_removal);
+        !has_old_one && !has_old_fallback && self.own_validators().all(|(_, validator)| is_prepared(validator))
     }
 
     /// Returns true if a running validator needs a restart that this command may make.
@@ -153,6 +163,10 @@ impl State {
 }
 
 impl Validator {
+    fn is_starting(&self) -> bool {
+        self.service == Service::Running && matches!(self.role, Role::Starting(_))
+    }
+
     /// Returns true if the validator runs and votes.
     pub fn is_owner(&self) -> bool {
         self.service == Service::Running && self.role == Role::Owner

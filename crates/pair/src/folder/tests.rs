@@ -1,0 +1,96 @@
+//! Tests the fallback's part of a folder that `pair init` has written.
+
+use {
+    super::*,
+    crate::init::{asker::Asker, create},
+    clap::Parser,
+    tandem_config::args::{Cli, Command, PairCommand, PairFallbackArgs},
+    tandem_etcd::Certificate,
+    tandem_types::{Keypair, Pubkey},
+    tempfile::TempDir,
+};
+
+fn init(flags: &str) -> Result<(TempDir, Folder), Failure> {
+    let dir = tempfile::tempdir().unwrap();
+    tandem_identity::write_keypair_file(&Keypair::new(), &dir.path().join("id.json")).unwrap();
+    let (at, account) = (dir.path().display(), Pubkey::default());
+    let line = format!(
+        "validator pair init --dir {at}/pair --primary 192.0.2.1 --secondary 192.0.2.2 --third 192.0.2.3 --user ubuntu \
+         --round-trip 1 --identity {at}/id.json --vote-account {account} -n e.example:8001 {flags}"
+    );
+    let command = Cli::parse_from(line.split_whitespace()).command;
+    let Some(Command::Pair { command: PairCommand::Init(args) }) = command else { panic!("{line}") };
+    create(&args, None, &mut Asker::piped(""), |_| Ok(())).inspect_err(|_| assert!(!args.dir.exists()))?;
+    Ok((dir, Folder::open(&args.dir)?))
+}
+
+fn installed(folder: &Folder, name: &str) -> String {
+    let files = folder.files(&folder.machines[folder.fallback().unwrap()]).unwrap();
+    String::from_utf8(files.into_iter().find(|file| file.source == format!("fallback/{name}")).unwrap().bytes).unwrap()
+}
+
+fn is_admitted(folder: &Folder, certificate: &str) -> bool {
+    let settings = text::variables(&folder.text("third/etcd/default").unwrap());
+    Certificate::from_pem(certificate.as_bytes())
+        .unwrap()
+        .names
+        .contains(&settings["ETCD_CLIENT_CERT_ALLOWED_HOSTNAME"])
+}
+
+#[test]
+fn the_service_follows_the_primarys_settings_and_the_pairs_certificates() {
+    let (_dir, mut folder) = init("--fallback 192.0.2.9 --agave-user solana --agave-ledger /data/l").unwrap();
+    assert_eq!(folder.machines[3].place, "ubuntu@192.0.2.9");
+    assert!(installed(&folder, "service").contains("\nUser=solana\n"));
+    let toml = folder.machines[0].toml();
+    folder.edit(&toml, |text| format!("slack-webhook = \"S\"\nheartbeat-url = \"H\"\n{text}")).unwrap();
+    folder.edit("primary/tandem/flags", |text| format!("{text}DISCORD_WEBHOOK=D\n")).unwrap();
+    let toml = installed(&folder, "fallback.toml");
+    for part in ["ledger = \"/data/l\"", "\"S\"", "\"D\"", "failover-after-exit = 60", "192.0.2.3:2379"] {
+        assert!(toml.contains(part), "{part}: {toml}");
+    }
+    assert!(["heartbeat", "follows-owner", "/etc/tandem/"].iter().all(|part| !toml.contains(part)), "{toml}");
+    assert_ne!(installed(&folder, "validator-key.pem"), folder.text("primary/tandem/validator-key.pem").unwrap());
+    for change in [Folder::renew_certificates, Folder::rotate_client_name, Folder::replace_authority] {
+        let before = installed(&folder, "validator.pem");
+        change(&mut folder).unwrap();
+        let after = installed(&folder, "validator.pem");
+        assert!(before != after && is_admitted(&folder, &after));
+    }
+}
+
+#[test]
+fn a_fallback_is_let_in_and_after_its_removal_shut_out() {
+    for (host, name) in [("192.0.2.3", "third"), ("192.0.2.9", "fallback")] {
+        let (_dir, mut folder) = init("").unwrap();
+        let texts =
+            |it: &Folder| [MACHINES, "primary/nftables.conf", "third/nftables.conf"].map(|f| it.text(f).unwrap());
+        let args = |host: &str| PairFallbackArgs { fallback: Some(host.into()), agave_ledger: None, agave_user: None };
+        let before = texts(&folder);
+        (0..2).for_each(|_| folder.add_fallback(&args(host)).unwrap());
+        folder.update_firewalls(true).and_then(|()| folder.commit()).unwrap();
+        assert!(folder.add_fallback(&args("192.0.2.8")).unwrap_err().to_string().contains("--no-fallback"));
+        let ([_, primary, third], certificate) = (texts(&folder), installed(&folder, "validator.pem"));
+        assert!(primary.contains(&format!("{host} tcp dport {{ 2379 }}")) && is_admitted(&folder, &certificate));
+        assert_eq!(third.contains("  accept\n"), name == "third", "agave's ports stay open");
+        assert!(!folder.has("fallback/nftables.conf"));
+
+        folder.remove_fallback().and_then(|()| folder.update_firewalls(false)).unwrap();
+        folder.forget_fallback(name).and_then(|()| folder.commit()).and_then(|()| folder.read_machines()).unwrap();
+        assert_eq!((texts(&folder), folder.fallback(), is_admitted(&folder, &certificate)), (before, None, false));
+        assert!(folder.files(&folder.machines[2]).unwrap().iter().all(|file| !file.source.contains("validator")));
+    }
+}
+
+#[test]
+fn a_fallback_that_cannot_work_is_refused() {
+    for (flags, why) in [
+        ("192.0.2.2", "is the secondary already"),
+        ("https://c", "names no machine"),
+        ("c --agave-ledger ledger", "is not a full path"),
+        ("c --agave-user a/b", "is not a user name"),
+    ] {
+        let refused = init(&format!("--fallback {flags}")).err().expect(why).to_string();
+        assert!(refused.contains(why), "{refused}");
+    }
+}

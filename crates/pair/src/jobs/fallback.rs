@@ -1,0 +1,190 @@
+//! `validator pair leave`, `return` and `drill --fallback` move the identity to the agave fallback and back.
+//!
+//! The service and the vote store make each move safe. So, like a handover, the first two commands take no lock.
+
+use {
+    super::{
+        drill::require_healthy,
+        handover::{report_cost, report_owner},
+        rescue::retry,
+    },
+    crate::{
+        facts::FallbackReply,
+        folder::{Folder, Machine},
+        machines::{Machines, Remote},
+        output::Output,
+        plan::Role,
+        steps::take_over_with,
+        survey,
+    },
+    std::time::{Duration, Instant},
+    tandem_config::args::ChangeArgs,
+    tandem_env::exit::{Failure, Status},
+    tandem_status::health::FallbackReport,
+};
+
+/// Runs `validator pair leave`.
+pub fn leave(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let folder = Folder::open(&args.folder.dir)?;
+    let (index, mut machines) = connect_to_fallback(&folder)?;
+    let name = &folder.machines[index].name;
+    if machines.fallback().is_some_and(FallbackReport::is_voting) {
+        out.line("agave votes already.");
+        out.set("owner", name);
+        return Ok(());
+    }
+    require_ready(&machines)?;
+    out.plan(&[format!("{name}: seal the vote store and give agave the identity, outside its leader slots")]);
+    if args.dry_run {
+        return Ok(());
+    }
+    let output = take_over_with(&mut machines.0[index], &["fallback_cli", "leave", "--output", "json"])?;
+    let term = FallbackReply::parse(&output).and_then(|reply| reply.term).unwrap_or_default();
+    out.line(&format!("agave votes, in term {term}, until you run `validator pair return`."));
+    out.set("owner", name);
+    out.set("term", term);
+    if machines.0.iter().any(|remote| remote.node().is_some_and(|node| node.caught_up)) {
+        report_cost(&mut machines, term, out);
+    }
+    Ok(())
+}
+
+/// Runs `validator pair return`. It needs only the machine that should vote.
+pub fn come_back(to: Option<&str>, is_confirmed: bool, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let folder = Folder::open(&args.folder.dir)?;
+    let named = to.map(|name| folder.find(name)).transpose()?;
+    if let Some(machine) = named.map(|index| &folder.machines[index]).filter(|machine| !machine.has_validator) {
+        return Err(Failure::usage(format!("the {} runs no Tandem validator", machine.name)));
+    }
+    let mut machines = Machines::connect(&folder, |it| it.has_validator && !it.is_retired).without_etcd();
+    machines.refresh();
+    if let Some(owner) = machines.owner().filter(|_| !machines.is_with_agave()) {
+        out.line(&format!("The identity is not with agave: the {} votes.", folder.machines[owner].name));
+        out.set("owner", &folder.machines[owner].name);
+        return Ok(());
+    }
+    let index = named.map_or_else(|| choose(&machines), Ok)?;
+    let is_silent = machines.fallback().is_some_and(|fallback| fallback.is_sealed() && !fallback.is_running);
+    let first = match is_silent || is_confirmed {
+        true => "etcd: close the slots in which agave may have voted or led, and lift the seal",
+        false => "agave: step down outside the identity's leader slots, and hand in its vote history",
+    };
+    out.plan(&[first.to_owned(), format!("{}: take over the identity", folder.machines[index].name)]);
+    if args.dry_run {
+        return Ok(());
+    }
+    if is_silent && !is_confirmed {
+        out.line(
+            "The fallback service is silent, and nothing fences agave. If it still runs, the identity votes twice.",
+        );
+        if out.ask("Type \"off\" to confirm that agave has stopped and stays off:").as_deref() != Some("off") {
+            return Err(Failure::refused("nothing was changed, because it is not confirmed that agave stays off")
+                .remedy("start tandem-fallback on its machine, or confirm at a terminal or with --agave-stays-off"));
+        }
+    }
+    take_back(&mut machines.0[index], is_silent || is_confirmed)?;
+    report_owner(&mut machines, index, out);
+    Ok(())
+}
+
+/// Runs `validator pair drill --fallback`.
+pub fn drill(args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let folder = Folder::lock(&args.folder.dir)?;
+    let (index, mut machines) = connect_to_fallback(&folder)?;
+    machines.require_all()?;
+    machines.lock()?;
+    let (owner, standby) = require_healthy(&mut machines)?;
+    require_ready(&machines)?;
+    if machines.0.iter().any(|remote| remote.facts.as_ref().and_then(|it| it.store()).is_some_and(|it| it.held)) {
+        return Err(Failure::refused("failover is on hold, so agave would not take over")
+            .remedy("run `validator failover hold off` on a validator's machine"));
+    }
+    out.plan(&[
+        "both validators: freeze, which pauses the votes".to_owned(),
+        format!("{}: give agave the identity by itself", folder.machines[index].name),
+        "both validators: go on, and take the identity back".to_owned(),
+    ]);
+    if args.dry_run {
+        return Ok(());
+    }
+    machines.await_gap_of(Some(DRILL_GAP_SLOTS));
+    let frozen = [standby, owner].into_iter().try_for_each(|it| machines.0[it].run(&["freeze_validator"]).map(drop));
+    let began = Instant::now();
+    let sealed = frozen.and_then(|()| await_agave(&mut machines.0[index], FallbackReport::is_sealed));
+    for validator in [owner, standby] {
+        let _the_watchdog_restarts_it_otherwise = machines.0[validator].run(&["thaw_validator"]);
+    }
+    let term = sealed.and_then(|_| await_agave(&mut machines.0[index], FallbackReport::is_voting))?;
+    let took_ms = began.elapsed().as_millis();
+    out.line(&format!("agave was seen voting after {took_ms} ms, in term {term}. Check that you were notified."));
+    out.set("takeover_ms", took_ms as u64);
+    let cost = report_cost(&mut machines, term, out);
+    out.set("takeover_cost", cost);
+    let ready = retry(RECOVERY_MAX, || {
+        machines.refresh();
+        choose(&machines).inspect_err(|failure| out.waiting(&failure.what))
+    })?;
+    take_back(&mut machines.0[ready], false)?;
+    report_owner(&mut machines, ready, out);
+    Ok(())
+}
+
+/// Runs `validator fallback return` on a validator's machine.
+pub fn take_back(remote: &mut Remote, agave_stays_off: bool) -> Result<(), Failure> {
+    let words = ["fallback_cli", "return"].into_iter().chain(agave_stays_off.then_some("--agave-stays-off"));
+    take_over_with(remote, &words.collect::<Vec<_>>()).map(drop)
+}
+
+/// Logs in to the validators and to the fallback's machine, whose index it returns.
+fn connect_to_fallback(folder: &Folder) -> Result<(usize, Machines), Failure> {
+    let index = folder.fallback().ok_or_else(|| {
+        Failure::refused("this pair has no fallback").remedy("add one with `validator pair apply --fallback HOST`")
+    })?;
+    let is_wanted = |it: &Machine| it.has_fallback || it.has_validator && !it.is_retired;
+    let mut machines = Machines::connect(folder, is_wanted).without_etcd();
+    machines.0[index].run(&["true"])?;
+    machines.refresh();
+    Ok((index, machines))
+}
+
+fn require_ready(machines: &Machines) -> Result<(), Failure> {
+    let running = machines.fallback().filter(|fallback| fallback.is_running);
+    let Some(problem) = running.map_or(Some("its service is silent"), |it| it.problem.as_deref()) else {
+        return Ok(());
+    };
+    Err(Failure::refused(format!("the fallback cannot take over: {problem}")).remedy("see `validator pair status`"))
+}
+
+/// Returns the first validator that is ready to vote.
+fn choose(machines: &Machines) -> Result<usize, Failure> {
+    let mut reasons = Vec::new();
+    for (index, remote) in machines.0.iter().enumerate().filter(|(_, remote)| remote.machine.has_validator) {
+        let why = match remote.facts.as_ref().map(survey::role) {
+            Some(Role::Ready) => return Ok(index),
+            Some(Role::Starting(why) | Role::Unfit(why)) => why,
+            Some(Role::Owner | Role::Changing) => "its role is changing".to_owned(),
+            None => "it cannot be reached".to_owned(),
+        };
+        reasons.push(format!("{}: {why}", remote.machine.label()));
+    }
+    Err(Failure::refused(format!("no validator is ready ({})", reasons.join("; ")))
+        .remedy("wait or upgrade, and run `validator pair return`; --to NAME insists"))
+}
+
+/// Waits until the fallback has reached a state, and returns the term then.
+fn await_agave(remote: &mut Remote, is_reached: fn(&FallbackReport) -> bool) -> Result<u64, Failure> {
+    retry(FREEZE_MAX, || {
+        let reply = FallbackReply::parse(&remote.run(&["fallback_cli", "status", "--output", "json"])?);
+        reply.filter(|it| it.report().is_some_and(|it| is_reached(&it))).and_then(|it| it.term).ok_or_else(|| {
+            let what =
+                format!("agave did not take over within {} s, and the validators run again", FREEZE_MAX.as_secs());
+            Failure::new(Status::TimedOut, what).remedy("see `validator pair status` now")
+        })
+    })
+}
+
+/// The longest freeze of the validators. systemd's watchdog restarts them after 30 s.
+const FREEZE_MAX: Duration = Duration::from_secs(24);
+/// The slots without a leader window that a drill prefers, which last 20 s at 200 ms each.
+const DRILL_GAP_SLOTS: u64 = 100;
+const RECOVERY_MAX: Duration = Duration::from_secs(120);

@@ -1,0 +1,77 @@
+# shellcheck shell=sh
+# The functions of `agent.sh` that look after the fallback service. None of them changes agave or its files.
+fallback_dir=/etc/tandem-fallback
+fallback_unit=/etc/systemd/system/tandem-fallback.service
+
+# Runs a subcommand of `validator fallback`, with the validator's configuration unless the service is installed here.
+fallback_cli() {
+  config=$fallback_dir/fallback.toml
+  [ -e "$config" ] || config=/etc/tandem/validator.toml
+  validator --config "$config" fallback "$@" --identity "${config%/*}/validator-keypair.json"
+}
+
+fallback_facts() {
+  [ -d $fallback_dir ] || return 0
+  sha256sum $fallback_dir/* $fallback_unit 2>/dev/null | sed 's/^/digest /'
+  for file in $fallback_dir/fallback.toml $fallback_dir/flags $fallback_dir/validator.pem; do
+    [ ! -f "$file" ] || echo "text $file $(base64 -w 0 "$file")"
+  done
+  unit_facts tandem-fallback $fallback_dir $fallback_unit
+  fallback_cli status --output json 2>/dev/null | sed 's/^/fallback /'
+}
+
+# Prints agave's ledger folder according to the service's configuration in the folder $1.
+agave_ledger() { validator config show --config "$1/fallback.toml" | sed -nE 's/^\S+ +--ledger //p'; }
+agave_user() { sed -n 's/^User=//p' fallback/service; }
+
+check_fallback() {
+  has_systemd || fail 'the fallback needs systemd'
+  validator fallback status --help >/dev/null 2>&1 ||
+    fail 'the Tandem package is missing here, or too old for a fallback: apt install ./tandem-validator_*.deb'
+  user=$(agave_user) ledger=$(agave_ledger fallback)
+  getent passwd "$user" >/dev/null || fail "there is no user $user: name agave's with --agave-user"
+  [ -d "$ledger" ] || fail "$ledger is not a folder: name agave's ledger folder with --agave-ledger"
+  setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups test -w "$ledger" ||
+    fail "$user cannot write to $ledger: name agave's user with --agave-user"
+}
+
+install_fallback() {
+  user=$(agave_user)
+  [ -e $fallback_unit ] || mark_as_new tandem-fallback
+  install -d -m 755 $fallback_dir
+  for file in fallback/*; do [ "$file" = fallback/service ] || put "$user" 600 "$file" "$fallback_dir/${file##*/}"; done
+  # Unchanged files must follow a new user too.
+  chown "$user:" $fallback_dir/*
+  put root 644 fallback/service $fallback_unit
+  systemctl daemon-reload
+}
+
+start_fallback() { enable_unit tandem-fallback; launch tandem-fallback; }
+
+remove_fallback() {
+  if [ -e $fallback_unit ]; then
+    systemctl stop tandem-fallback
+    # The service may have sealed the store since it was last looked at.
+    case $(fallback_cli status --output json 2>/dev/null || true) in *'"seal":{'*)
+      systemctl start tandem-fallback
+      fail 'agave has just taken over: run "validator pair return", and then this command again' ;;
+    esac
+    systemctl disable --quiet tandem-fallback
+  fi
+  rm -rf $fallback_unit $fallback_unit.before $fallback_dir
+  systemctl daemon-reload
+}
+
+# agave holds this lock while it runs.
+is_agave_off() {
+  [ -d $fallback_dir ] || return 0
+  lock=$(agave_ledger $fallback_dir)/ledger.lock
+  [ "$lock" != /ledger.lock ] && { [ ! -e "$lock" ] || flock --nonblock --shared "$lock" true; }
+}
+
+# If the drill is interrupted, systemd's watchdog restarts the frozen validator.
+freeze_validator() {
+  case $(property tandem-validator WatchdogUSec) in 0 | infinity) fail 'the service has no watchdog' ;; esac
+  systemctl kill --signal=STOP tandem-validator
+}
+thaw_validator() { systemctl kill --signal=CONT tandem-validator; }
