@@ -52,7 +52,7 @@ pub struct FallbackSeal {
     pub is_requested: bool,
     /// The agave process that was last given the identity. Once there is one, the store's votes are outdated.
     pub process: Option<AgaveProcess>,
-    /// The last vote in agave's file when it was given the identity. A later one shows that it has voted.
+    /// The newest voted or confirmed slot when agave was given the identity. A later vote in its file is its own.
     pub last_vote: Option<Slot>,
     pub shred_version: u16,
 }

@@ -25,7 +25,7 @@ impl OutageTimer {
     /// Notes agave's view of the chain. Call it only while etcd accepts writes and a takeover would be allowed.
     pub fn observe(&mut self, now: MonoTime, agave: &AgaveStatus, is_in_safety_wait: bool) {
         let is_interrupted = self.observed_at.is_none_or(|at| now.since(at) >= INTERRUPTED_AFTER)
-            || self.block.is_some_and(|(_, at)| now.since(at) >= HALTED_AFTER);
+            || self.block.is_some_and(|(_, at)| now.since(at) >= BLOCK_AGE_MAX);
         if is_interrupted || agave.last_vote > self.last_vote {
             *self = Self { last_vote: agave.last_vote, has_pair_resumed: !is_interrupted, ..Self::default() };
         }
@@ -40,9 +40,10 @@ impl OutageTimer {
         }
     }
 
-    /// Returns the length of the outage if it has reached `limit`.
-    pub fn exceeds(&self, limit: Duration) -> Option<Duration> {
-        let limit = if self.has_pair_resumed { limit } else { limit.saturating_add(RESUME_TIME) };
+    /// Returns the length of the outage if it has reached `limit`. A pair that still casts votes gets longer, because
+    /// its own failover needs many blocks to see that they are lost.
+    pub fn exceeds(&self, limit: Duration, is_pair_voting: bool) -> Option<Duration> {
+        let limit = if self.has_pair_resumed && !is_pair_voting { limit } else { limit.saturating_add(RESUME_TIME) };
         (self.counted >= limit && self.blocks >= BLOCKS_MIN).then_some(self.counted)
     }
 }
@@ -50,7 +51,7 @@ impl OutageTimer {
 /// A longer time without an observation restarts the count.
 const INTERRUPTED_AFTER: Duration = Duration::from_secs(4);
 /// A shorter time without a block can be just the failed identity's own leader windows.
-const HALTED_AFTER: Duration = Duration::from_secs(8);
+pub(crate) const BLOCK_AGE_MAX: Duration = Duration::from_secs(8);
 const RESUME_TIME: Duration = Duration::from_secs(18);
 /// The pair's own failover needs up to this many blocks to find lost votes and land a new one.
 const BLOCKS_MIN: u64 = 24;

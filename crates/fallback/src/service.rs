@@ -44,11 +44,14 @@ pub struct Service {
     outage: OutageTimer,
     /// Each of these is a value with the time since which it has not changed.
     tip: Since<Slot>,
+    block_height: Since<u64>,
     heartbeat: Since<u64>,
     exit: Since<Option<u64>>,
     request: Since<Option<Direction>>,
     /// A restarted agave, and its tip when it had first caught up.
     restarted: Option<(AgaveProcess, Slot)>,
+    /// The agave process that has answered this return's request to step down.
+    stepped_down: Option<AgaveProcess>,
     stop: Option<give_back::Stop>,
 }
 
@@ -80,10 +83,12 @@ impl Service {
             pair_shred_version: None,
             outage: OutageTimer::default(),
             tip: Since(None),
+            block_height: Since(None),
             heartbeat: Since(None),
             exit: Since(None),
             request: Since(None),
             restarted: None,
+            stepped_down: None,
             stop: None,
         }
     }
@@ -118,7 +123,12 @@ impl Service {
 
     fn look(&mut self, io: &mut impl FallbackIo) -> Result<View, String> {
         let agave = self.ask_agave(io);
-        let snapshot = self.store.read().map_err(|error| error.to_string())?;
+        let snapshot = self.store.read().map_err(|error| match self.store.quarantine() {
+            Some(reason) => {
+                format!("the vote store is not trusted ({reason}); restart this service once the pair votes")
+            }
+            None => error.to_string(),
+        })?;
         let directives = snapshot.directives.clone()?;
         self.seal.clone_from(&directives.fallback.seal);
         Ok(View { now: io.now(), agave, snapshot, directives })
@@ -140,10 +150,13 @@ impl Service {
     fn act(&mut self, io: &mut impl FallbackIo, view: &View) -> Outcome {
         let FallbackState { request, seal } = &view.directives.fallback;
         let direction = request.as_ref().map(|request| request.direction);
-        self.stop.take_if(|_| seal.as_ref().is_none_or(|seal| seal.phase != Phase::Returning));
+        if seal.as_ref().is_none_or(|seal| seal.phase != Phase::Returning) {
+            (self.stepped_down, self.stop) = (None, None);
+        }
         let has_expired = self.request.lasted(direction, view.now) >= crate::operator::REQUEST_TIME_MAX;
         match seal {
-            _ if self.published_at.is_none() => Err("the vote store has not accepted a write yet; check etcd".into()),
+            _ if self.status.activity.is_empty() => waiting("starting", Duration::ZERO),
+            _ if self.published_at.is_none() => Err("the vote store accepts no writes; check etcd".into()),
             Some(seal) if seal.machine != self.settings.machine => Err(FOREIGN_SEAL.into()),
             // The command may have been interrupted, and nobody expects its effect any more.
             _ if direction.is_some() && has_expired => self.store_seal(view, seal.clone(), "a request has expired"),
@@ -168,6 +181,12 @@ impl Service {
     /// Returns the newest slot that a Tandem machine has published, or 0 if none has caught up.
     fn pair_tip(&self) -> Slot {
         self.pair.machines.iter().filter(|machine| machine.caught_up).map(|machine| machine.tip).max().unwrap_or(0)
+    }
+
+    /// Returns true if agave's identity may change now. It asks again, because a call to the store can take seconds.
+    fn may_switch_now(&mut self, io: &mut impl FallbackIo) -> Result<bool, String> {
+        let agave = self.ask_agave(io)?;
+        Ok(self.is_between_windows(&agave, SWITCH_GAP_SLOTS, io.now()))
     }
 
     /// Returns true if the identity's next leader window is more than `slots` away. agave 4.4.0 notices a new identity

@@ -158,7 +158,8 @@ impl VoteStore {
         for keys in iter::once(self.keys.clone()).chain(before) {
             let mut last_read = None;
             let (owner, tower_revision) = loop {
-                let PairActivity { owner, beat, tower_revision, .. } = self.activity(&ReadActivity::new(&keys))?;
+                let PairActivity { owner, beat, tower_revision, directives, .. } =
+                    self.activity(&ReadActivity::new(&keys))?;
                 let is_anothers = |owner: &OwnerRecord| {
                     !owner.released && owner.moved_to.is_none() && owner.instance != self.instance
                 };
@@ -167,6 +168,10 @@ impl VoteStore {
                 };
                 let beat = beat.filter(|beat| beat.value.term == other.value.term).map(|beat| beat.mod_revision);
                 match last_read.replace((other.mod_revision, beat)) {
+                    // The fallback's agave votes without a heartbeat.
+                    _ if directives.as_ref().is_ok_and(|directives| directives.fallback.seal.is_some()) => {
+                        return Ok(None);
+                    }
                     Some((_, last_heartbeat)) if beat > last_heartbeat => return Ok(None),
                     Some((last_owner, _)) if last_owner == other.mod_revision => break (owner, tower_revision),
                     Some(_) | None => self.client.retry_clock.pause(HEARTBEAT_TIMEOUT),

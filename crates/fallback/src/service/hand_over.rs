@@ -27,7 +27,9 @@ impl Service {
             _ => is_same_process,
         };
         if has_stepped_down {
-            // A late `setIdentity` may have taken effect since agave was asked. The next step then corrects the phase.
+            if self.ask_agave(io).is_ok_and(|agave| agave.has_identity) {
+                return waiting("agave has answered late", Duration::ZERO);
+            }
             return self.store_seal(view, next(Phase::Silenced), SILENCED);
         }
         check_agave(agave, Some(seal.shred_version))?;
@@ -38,20 +40,22 @@ impl Service {
             return waiting("waiting until the pair's last leader slots have passed", FAST);
         } else if snapshot.votes.is_some_and(|votes| agave.confirmed < votes.closed) {
             return waiting("waiting until agave has reached the pair's root", FAST);
-        } else if seal.process.is_some() && !is_same_process && !self.has_passed_earlier_run(agave) {
+        } else if seal.process.is_some() && !is_same_process && !self.has_passed_earlier_run(agave, seal) {
             return waiting("waiting until the slots of agave's earlier run have passed", SLOW);
-        } else if !self.is_between_windows(agave, SWITCH_GAP_SLOTS, view.now) {
+        }
+        let kept = seal.process.map(|_| own_file(io, agave)).transpose()?;
+        if !self.is_between_windows(agave, SWITCH_GAP_SLOTS, view.now) {
             return waiting(AWAITS_GAP, FAST);
         }
-        let file = if seal.process.is_none() { self.export(io, view, seal)? } else { own_file(io, agave)? };
+        let file = if let Some(file) = kept { file } else { self.export(io, view, seal)? };
 
         // This write fails if the seal has been lifted, and it ends the exports.
-        let offered = next(Phase::Offered).map(|seal| FallbackSeal { last_vote: file.last_vote(), ..seal });
+        let last_vote = file.last_vote().max(Some(agave.confirmed));
+        let offered = next(Phase::Offered).map(|seal| FallbackSeal { last_vote, ..seal });
         if let Err(error) = self.store.update_fallback(snapshot, FallbackState { request: None, seal: offered }) {
             return written(Err(error), "");
         }
-        let current = self.ask_agave(io)?;
-        if !self.is_between_windows(&current, SWITCH_GAP_SLOTS, io.now()) {
+        if !self.may_switch_now(io)? {
             return waiting(AWAITS_GAP, FAST);
         }
         io.set_identity(agave.process, &file)?;
@@ -83,10 +87,11 @@ impl Service {
 
     /// Returns true once a restarted agave can neither vote nor lead in a slot of its earlier run. agave does not sync
     /// its file, which may therefore lack the last votes after a power cut.
-    fn has_passed_earlier_run(&mut self, agave: &AgaveStatus) -> bool {
+    fn has_passed_earlier_run(&mut self, agave: &AgaveStatus, seal: &FallbackSeal) -> bool {
         self.restarted.take_if(|(process, _)| *process != agave.process);
         let (_, first_tip) = *self.restarted.get_or_insert((agave.process, agave.tip));
-        agave.confirmed > first_tip + RESTART_SLOTS && !agave.are_votes_landing()
+        // An agave that calls itself healthy may still be replaying the outage before that run, where no vote lands.
+        agave.confirmed > first_tip.max(seal.last_vote.unwrap_or(0)) + RESTART_SLOTS && !agave.are_votes_landing()
     }
 }
 

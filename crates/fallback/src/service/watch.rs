@@ -2,7 +2,11 @@
 
 use {
     super::*,
-    crate::objections::{check_agave, check_history, operators_order},
+    crate::{
+        io::RECENT_VOTE_SLOTS,
+        objections::{check_agave, check_history, operators_order},
+        outage::BLOCK_AGE_MAX,
+    },
     tandem_coordination::{directives::Authority, facts::SEALED, legacy},
     tandem_fence::records::ReleaseCause,
 };
@@ -19,15 +23,19 @@ impl Service {
         }
         check_agave(agave, self.store.shred_version().or(self.pair_shred_version))?;
         check_history(snapshot, agave)?;
+        if self.block_height.lasted(agave.block_height, *now) >= BLOCK_AGE_MAX {
+            return Err("agave sees no new blocks; unless the cluster is halted, check its network and its log".into());
+        }
 
         let has_exit_expired = self.settings.after_exit.is_some_and(|limit| since_exit >= limit);
         let order = operators_order(snapshot, directives, has_exit_expired, io.wall_clock());
         let is_allowed = order.is_none() && agave.can_votes_count;
+        let is_alive = self.heartbeat.lasted(snapshot.beat, *now) < HEARTBEAT_AGE_MAX;
         if is_allowed {
-            let is_in_safety_wait = self.is_in_safety_wait(view, agave);
-            self.outage.observe(*now, agave, is_in_safety_wait);
+            self.outage.observe(*now, agave, self.is_in_safety_wait(view, agave, is_alive));
         }
-        if let Some(outage) = self.outage.exceeds(self.settings.takeover_after).filter(|_| is_allowed) {
+        let is_pair_voting = is_alive && self.is_owner_voting(snapshot, agave);
+        if let Some(outage) = self.outage.exceeds(self.settings.takeover_after, is_pair_voting).filter(|_| is_allowed) {
             let reason = format!("automatic: the cluster has gone on for {} s without a vote", outage.as_secs());
             return self.seal(io, view, reason, Authority::Unattended, ReleaseCause::Failure);
         }
@@ -71,11 +79,16 @@ impl Service {
     }
 
     /// Returns true while a living owner must not vote yet, as after a recovery or behind a lockout.
-    fn is_in_safety_wait(&mut self, view: &View, agave: &AgaveStatus) -> bool {
-        let is_alive = self.heartbeat.lasted(view.snapshot.beat, view.now) < HEARTBEAT_AGE_MAX;
+    fn is_in_safety_wait(&self, view: &View, agave: &AgaveStatus, is_alive: bool) -> bool {
         let may_vote = self.pair.beat.as_ref().is_some_and(|beat| beat.value.may_vote);
         let is_waiting = self.pair.owner_presence.as_ref().is_some_and(|owner| owner.role == "RECOVERED");
         is_alive && may_vote && is_waiting || view.snapshot.votes.is_some_and(|votes| votes.closed > agave.tip + 8)
+    }
+
+    /// Returns true if the owner records votes. Under Tower BFT a lockout can prevent that, so its tip counts too.
+    fn is_owner_voting(&self, snapshot: &StoreSnapshot, agave: &AgaveStatus) -> bool {
+        let tip = self.pair.beat.as_ref().filter(|_| snapshot.votes.is_none()).map(|beat| beat.value.tip);
+        snapshot.last_vote().max(tip) >= Some(agave.confirmed.saturating_sub(RECENT_VOTE_SLOTS))
     }
 
     /// Returns the slot at which every Tandem machine that could vote will exit, if that is near.
