@@ -10,6 +10,8 @@ mod objections;
 pub mod operator;
 mod outage;
 mod service;
+#[cfg(test)]
+mod tests;
 
 pub use {
     io::{AgaveStatus, FallbackIo},

@@ -65,8 +65,8 @@ static SIGNATURE: LazyLock<AggregateSignature> = LazyLock::new(|| {
 
 /// Our validator's rank, which is its index in certificate bitmaps. The other validators have ranks 1 and up.
 const OWN_RANK: usize = 0;
-/// The index in `Cluster::others` of the twin, a rogue validator that uses our keys.
-const TWIN: usize = OTHERS;
+/// The index in `Cluster::others` of the twin, a rogue validator that uses our keys, or of the fallback's agave.
+pub const TWIN: usize = OTHERS;
 
 /// Returns the rank of one of the other validators. A twin, which uses our keys, has our rank.
 fn rank_of(other: usize) -> usize {
@@ -84,6 +84,12 @@ impl Cluster {
             is_stated: false,
             parts: BTreeSet::new(),
         }
+    }
+
+    /// Returns the root of the fallback's agave, and the index of its newest block.
+    pub fn agave_view(&self) -> (BlockKey, usize) {
+        let agave = &self.others[TWIN];
+        (key_of(agave.voter.root()), agave.blocks.last().copied().unwrap_or(0))
     }
 
     /// Returns whether we voted in the earlier slot that the block of `slot` rewards, or `None` if it rewards no slot.
@@ -203,7 +209,8 @@ impl World {
         }
     }
 
-    fn send_to_other(&mut self, other: usize, event: Event<Token>) {
+    /// Passes an event to another validator's Votor, and performs the effects.
+    pub fn send_to_other(&mut self, other: usize, event: Event<Token>) {
         let Some(cluster) = &mut self.alpenglow else { return };
         let mut effects = vec![];
         cluster.others[other].voter.handle(MonoTime(self.now), event, &mut effects);
@@ -266,7 +273,9 @@ impl World {
 
     /// Adds another validator's vote to its own pool, and broadcasts it.
     fn cast(&mut self, other: usize, vote: Vote) {
-        if other == TWIN {
+        if self.is_agave(other) {
+            self.agave_casts(vote);
+        } else if other == TWIN {
             self.oracle.votes.iter_mut().for_each(|votes| votes.note_twin_vote(vote));
         }
         let heard = ConsensusMessage::Vote { voter: rank_of(other), vote };

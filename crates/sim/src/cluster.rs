@@ -27,6 +27,7 @@ impl World {
             self.spread(block, None);
         }
         self.rng = rng;
+        self.agave_slot(slot);
         self.gossip_other_votes(slot);
         if self.profile.duplicates && self.healed_at.is_none() && self.rng.permille(80) {
             self.prove_duplicate(slot);
@@ -70,7 +71,9 @@ impl World {
         if self.hosts[node].cluster_cut {
             return;
         }
-        let mut delay = self.rng.between(60 * MS, 350 * MS);
+        // A parent that is over a slot late costs a leader window, which the fallback's oracle would blame on a move.
+        let slot_time = if self.fallback.is_some() { self.profile.slot_time } else { SLOT };
+        let mut delay = self.rng.between(60 * MS, slot_time - 50 * MS);
         if self.healed_at.is_none() && self.rng.permille(60) {
             delay += self.rng.below(2 * SECOND);
         }

@@ -67,6 +67,23 @@ pub enum Event {
     LastingFault,
     Overlap,
     Maintain(Job),
+    Fallback(FallbackEvent),
+}
+
+/// An event on the machine that runs agave and the fallback service.
+pub enum FallbackEvent {
+    Tick,
+    /// The service's pause or etcd call with this number ends.
+    Resume {
+        call: u64,
+        answer: Option<Result<TxnReply, KvError>>,
+    },
+    /// A request of the service reaches etcd, though its sender may have given up or died.
+    Arrives {
+        call: u64,
+        sender: InstanceId,
+        txn: Box<Txn>,
+    },
 }
 
 pub enum NodeEvent {

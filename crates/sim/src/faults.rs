@@ -52,7 +52,11 @@ impl World {
     /// Starts a machine's validator, unless it already runs or the machine is not set up.
     pub fn boot(&mut self, node: usize) {
         let fails = matches!(self.lasting_fault(node), Some(LastingFault::Dead | LastingFault::FailedStart));
-        if fails || self.hosts[node].process.is_some() || !self.hosts[node].membership.can_boot() {
+        if fails
+            || self.has_client_exited()
+            || self.hosts[node].process.is_some()
+            || !self.hosts[node].membership.can_boot()
+        {
             return;
         }
         self.note_start(node);
@@ -153,7 +157,11 @@ impl World {
     }
 
     /// Randomly pauses or kills a process between two of its steps. Returns the delay until it continues, if any.
-    pub fn preempt(&mut self, node: usize, _name: &'static str) -> Option<Time> {
+    pub fn preempt(&mut self, node: usize, name: &'static str) -> Option<Time> {
+        if name == "signed" && self.crashes_at_votes() {
+            self.crash(node);
+            return None;
+        }
         if self.healed_at.is_some() || !self.rng.permille(self.profile.preempt) {
             return None;
         }
@@ -290,6 +298,13 @@ impl World {
             }
             self.gap(node);
         }
+        if self.fallback.is_none() {
+            self.await_recovery();
+        }
+    }
+
+    /// Stops any other voter with our keys, and starts the time within which the pair must vote again.
+    pub fn await_recovery(&mut self) {
         self.twin = None;
         self.end_alpenglow_twin();
         self.votes_at_heal = self.oracle.released_votes();

@@ -76,7 +76,9 @@ fn parse(text: &str) -> Result<BTreeMap<&str, Seed>, String> {
 }
 
 fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item = Seed> {
-    use Simulator::{Alpenglow, EngineLogin, Maintenance, Overlapping, TowerBft, Unattended, Votor};
+    use Simulator::{
+        Alpenglow, EngineLogin, Fallback, FallbackTowerBft, Maintenance, Overlapping, TowerBft, Unattended, Votor,
+    };
     let numbers = args.first_seed..args.first_seed.saturating_add(args.seeds);
     // In one search, these simulators take turns.
     let search = move |simulators: &'static [Simulator]| {
@@ -84,6 +86,9 @@ fn candidates(bug: &str, known: Option<Seed>, args: &Args) -> impl Iterator<Item
     };
     let searches: &[&[Simulator]] = match (bug.split_once(": "), known.map(|seed| seed.simulator)) {
         (Some(("engine login", _)), _) => &[&[EngineLogin]],
+        // Under Alpenglow such a move first makes agave panic or lose a window, which would hide the second block.
+        (Some(("fallback", "both clients use a leader slot")), _) => &[&[FallbackTowerBft]],
+        (Some(("fallback", _)), _) => &[&[Fallback, FallbackTowerBft]],
         (Some(("policy", _)), _) => &[&[Unattended]],
         (Some(("clock" | "directives" | "monitor" | "rewards", _)), _) => &[&[Overlapping]],
         (Some(("rescue", _)), _) => &[&[Maintenance]],

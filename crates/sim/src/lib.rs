@@ -14,6 +14,7 @@ mod cluster;
 mod engine_login;
 mod etcd;
 mod event;
+mod fallback;
 mod faults;
 mod fiber;
 mod keys;

@@ -73,6 +73,9 @@ struct Args {
     /// A whole day for each seed, on which the leaders of 3 % of the stake do not hear the pair
     #[arg(long, conflicts_with_all = ["mutants", "votor", "tower_bft", "unattended", "maintenance", "overlapping"])]
     deaf_leaders: bool,
+    /// A pair with `validator fallback` and agave behind it, also with --tower-bft
+    #[arg(long, conflicts_with_all = ["mutants", "votor", "unattended", "maintenance", "overlapping", "deaf_leaders"])]
+    fallback: bool,
 }
 
 fn main() -> ExitCode {
@@ -82,6 +85,8 @@ fn main() -> ExitCode {
         _ if args.maintenance => Simulator::Maintenance,
         _ if args.deaf_leaders => Simulator::DeafLeaders,
         _ if args.votor => Simulator::Votor,
+        (_, false) if args.fallback => Simulator::Fallback,
+        (_, true) if args.fallback => Simulator::FallbackTowerBft,
         (true, false) => Simulator::Overlapping,
         (true, true) => Simulator::OverlappingTowerBft,
         (false, false) => Simulator::Alpenglow,

@@ -14,7 +14,7 @@ use {
         tower::decision::{Tower, TowerVoteDecision, TowerVoteKind},
     },
     tandem_identity::{Keyring, Permit, VoteKeys},
-    tandem_tower_storage::{ClaimRequest, MemoryKv, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{ClaimRequest, MemoryKv, VoteFile, VoteStore, VoteStoreConfig},
     tandem_types::{BlockKey, Hash, InstanceId, Slot, Term, UnixMillis},
     tandem_vote::TowerState,
 };
@@ -80,6 +80,11 @@ impl OutsideVoter {
     /// Returns the voter's current tower.
     pub fn tower(&self) -> &TowerState {
         &self.tower
+    }
+
+    /// Returns the tower file with the voter's last vote.
+    pub fn file(&self) -> Option<VoteFile> {
+        Some(VoteFile::Tower(Box::new(self.store.tower()?.clone())))
     }
 
     /// Votes for `block`, and returns the serialized vote transaction.

@@ -219,6 +219,32 @@ impl Profile {
         Self { slot_time, faults, preempt, stale_reads, fault_span: rng.between(10, 28) * SECOND, ..pair }
     }
 
+    /// Draws the parameters of a pair with a fallback. Its leader windows leave the gaps that a move to agave needs.
+    pub fn with_fallback(is_alpenglow: bool, is_calm: bool, rng: &mut Rng) -> Self {
+        let mut pair = Self::unattended(is_alpenglow, rng);
+        pair.specs.truncate(2);
+        for spec in &mut pair.specs {
+            (spec.auto, spec.has_machine_id) = (Some(AutoConfig::of_priority(10)), true);
+            spec.config.on_identity_loss = if is_calm { OnLoss::Standby } else { spec.config.on_identity_loss };
+            spec.config.chain_tower_hold_slots = LOSS_HOLD_SLOTS;
+        }
+        pair.slot_time = if is_alpenglow && rng.permille(600) { 200 * MS } else { SLOT };
+        (pair.weight, pair.lead_every) = (Weight::Little, rng.between(7, 10));
+        if is_calm {
+            return pair;
+        }
+        let Self { mut faults, preempt, stale_reads, duplicates, .. } = Self::draw(rng);
+        faults.retain(|fault| *fault != Fault::Restore && rng.permille(600));
+        Self {
+            faults,
+            preempt: preempt / 5,
+            stale_reads,
+            duplicates,
+            fault_span: rng.between(50, 110) * SECOND,
+            ..pair
+        }
+    }
+
     /// Adapts the parameters to Alpenglow: drops Tower-only scenarios, and may add fast handover or lost vote history.
     pub fn under_alpenglow(self, rng: &mut Rng) -> Self {
         let is_weighty = self.weight != Weight::Little;

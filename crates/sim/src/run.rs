@@ -43,6 +43,9 @@ pub enum Simulator {
     OverlappingTowerBft,
     /// A day on which the leaders of 3 % of the stake do not hear the pair.
     DeafLeaders,
+    /// A pair with the fallback service and a model of agave.
+    Fallback,
+    FallbackTowerBft,
 }
 
 impl Simulator {
@@ -62,6 +65,8 @@ impl Simulator {
             Self::Overlapping => World::overlapping(seed, true, None, verbose),
             Self::OverlappingTowerBft => World::overlapping(seed, false, None, verbose),
             Self::DeafLeaders => World::overlapping(seed, true, Some(day), verbose),
+            Self::Fallback => World::with_fallback(seed, true, verbose),
+            Self::FallbackTowerBft => World::with_fallback(seed, false, verbose),
             Self::Votor if verbose => return run_votor_seed_verbose(seed),
             Self::Votor => return (run_votor_seed(seed), Vec::new()),
             Self::EngineLogin => {

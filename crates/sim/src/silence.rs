@@ -67,7 +67,13 @@ impl World {
         }
     }
 
-    fn end_silence(&mut self) {
+    /// Returns whether a command for silence has succeeded, and no operator has asked for votes since.
+    pub fn is_silenced(&self) -> bool {
+        self.silence.last_vote.is_some()
+    }
+
+    /// Notes that an operator asks for votes.
+    pub fn end_silence(&mut self) {
         (self.silence.asked_at, self.silence.last_vote) = (self.now, None);
     }
 

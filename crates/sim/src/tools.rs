@@ -22,13 +22,18 @@ impl World {
         if self.now < self.etcd.no_leader_until || self.etcd.space != Space::Enough || !tool(&mut copy.open()) {
             return false;
         }
+        self.apply_for_tool(what, &copy.contents().1);
+        true
+    }
+
+    /// Applies a tool's transactions to the pair's etcd, and counts them as `what`.
+    pub fn apply_for_tool(&mut self, what: &'static str, txns: &[Txn]) {
         self.count(what);
         self.note(0, what, 0);
-        for txn in copy.contents().1 {
-            let outcome = self.etcd.apply(self.now, &txn, Some(TOOL), &mut self.oracle);
+        for txn in txns {
+            let outcome = self.etcd.apply(self.now, txn, Some(TOOL), &mut self.oracle);
             outcome.events.into_iter().for_each(|event| self.watched(event));
         }
-        true
     }
 }
 
@@ -49,15 +54,14 @@ impl LocalKv {
 
     /// Opens the identity's vote store as a tool does.
     pub fn open(&self) -> VoteStore {
-        let opening = VoteStoreConfig {
-            genesis_hash: Hash::default(),
-            identity: identity(),
-            vote_account: Some(chain::vote_account()),
-            instance: TOOL,
-            limits: LIMITS,
-        };
-        VoteStore::open(Box::new(self.clone()), Box::new(CountingClock(0)), opening)
+        VoteStore::open(Box::new(self.clone()), Box::new(CountingClock(0)), store_config(TOOL))
     }
+}
+
+/// Returns the settings with which the process `instance` opens the identity's vote store.
+pub fn store_config(instance: InstanceId) -> VoteStoreConfig {
+    let vote_account = Some(chain::vote_account());
+    VoteStoreConfig { genesis_hash: Hash::default(), identity: identity(), vote_account, instance, limits: LIMITS }
 }
 
 impl Kv for LocalKv {

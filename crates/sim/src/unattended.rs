@@ -6,6 +6,7 @@ mod property;
 use {
     crate::{
         event::{Action, Event, NodeEvent, VoteLoss},
+        fallback::Client,
         keys::identity,
         messages::RoleInput,
         time::{MS, SECOND, Time},
@@ -113,6 +114,7 @@ impl World {
 
     /// Notes that a machine sends a vote. Returns false if a firewall drops it.
     pub fn passes_firewall(&mut self, node: usize, slot: Slot) -> bool {
+        self.note_voter(Client::Tandem);
         let Some(run) = &self.unattended else { return self.sends_vote(node, slot) };
         let loss = run.machines[node].vote_loss;
         self.note_vote(node);
@@ -185,6 +187,11 @@ impl World {
                 let second = [(long + 5 * SECOND, LoseVotes(standby, loss)), (2 * long + 5 * SECOND, restore(standby))];
                 ("machines that lose votes in turn", [first, second].concat())
             }
+            // If both machines lose their votes, a fallback is right to take over.
+            10 | 12 if self.fallback.is_some() && (either == owner || self.alpenglow.is_none()) => {
+                ("two minutes without etcd", vec![(0, StoreOutage(120 * SECOND))])
+            }
+            10 | 15 if self.fallback.is_some() => ("halts of two minutes", vec![(0, Halt(120 * SECOND))]),
             10 => {
                 let both = [(0, LoseVotes(owner, loss)), (0, LoseVotes(standby, loss))];
                 let restored = [(long, restore(either)), (3 * long, restore(owner)), (3 * long, restore(standby))];

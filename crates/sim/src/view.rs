@@ -188,7 +188,8 @@ impl NodeView {
     }
 }
 
-fn state_of(tower: &Tower) -> TowerState {
+/// Converts a stored tower to the voter's form.
+pub fn state_of(tower: &Tower) -> TowerState {
     let lockout = |(slot, count): &(Slot, u32)| Lockout::new_with_confirmation_count(*slot, *count);
     TowerState { votes: tower.votes.iter().map(lockout).collect(), root: tower.root }
 }

@@ -10,6 +10,7 @@ use {
         chain::Chain,
         etcd::{Etcd, Space},
         event::{Event, NodeEvent, QueuedEvent},
+        fallback::FallbackRun,
         fiber::{Answer, FiberOutput, Wait},
         memo::Memo,
         messages::{ProducerInput, RECORDS, TowerInput},
@@ -46,6 +47,7 @@ pub struct World {
     /// The incidents and checks of a simulation of automatic failover, or `None` in other kinds of simulation.
     pub unattended: Option<UnattendedRun>,
     pub overlapping: Option<OverlappingRun>,
+    pub fallback: Option<FallbackRun>,
     pub silence: SilenceOracle,
     pub oracle: Oracle,
     pub owner_record: Memo<OwnerRecord>,
@@ -156,12 +158,14 @@ impl World {
             Event::Arrives { node, process, call, store, txn } => self.arrives(node, process, call, store, txn),
             Event::Peer { other, news } => match self.unattended.as_ref().map(|run| run.halted_until) {
                 Some(until) if until > self.now => self.at(until, Event::Peer { other, news }),
+                Some(_) | None if self.is_agave(other) => self.queue_for_agave(news),
                 Some(_) | None => self.other(other, news),
             },
             Event::Act(action) => self.act(action),
             Event::LastingFault => self.begin_lasting_fault(),
             Event::Overlap => self.overlap(),
             Event::Maintain(job) => self.maintain(job),
+            Event::Fallback(event) => self.fallback_event(event),
             Event::Slot(slot) => self.slot(slot),
             Event::VoteAtCluster(key, tower, by) => {
                 self.chain.take_vote(key, *tower);

@@ -12,7 +12,10 @@ use {
     },
     tandem_sim::{
         Outcome,
-        Simulator::{self, Alpenglow, Maintenance, Overlapping, OverlappingTowerBft, TowerBft, Unattended, Votor},
+        Simulator::{
+            self, Alpenglow, Fallback, FallbackTowerBft, Maintenance, Overlapping, OverlappingTowerBft, TowerBft,
+            Unattended, Votor,
+        },
     },
 };
 
@@ -146,6 +149,27 @@ fn a_pair_obeys_its_operator_and_votes_again_after_overlapping_faults() {
 }
 
 #[test]
+fn agave_takes_over_only_when_it_should_and_gives_the_identity_back() {
+    let happened = [
+        ("takeovers in time", 12),
+        ("planned moves in time", 30),
+        ("runs without help that ended voting", 15),
+        ("two minutes without etcd", 1),
+        ("blocks of agave", 100),
+        ("votes of agave after its step-down", 20),
+        ("deaths of the service", 50),
+        ("power cuts of agave's machine", 20),
+        ("returns without agave", 3),
+        ("step-downs of agave checked", 2),
+        ("older unseals refused", 30),
+        ("silences of an older version", 10),
+        ("live after the faults", 70),
+    ];
+    assert_sound(&run_all(Fallback, 96), &happened);
+    assert_sound(&run_all(FallbackTowerBft, 96), &happened);
+}
+
+#[test]
 fn clusters_under_alpenglow_agree_and_go_on() {
     let happened = [
         ("blocks", 20_000),
@@ -181,7 +205,7 @@ fn the_same_seed_is_the_same_history() {
         assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");
         assert_ne!(one.trace, TowerBft.run(seed + 1000).trace, "seed {seed}");
     }
-    for simulator in [Votor, Alpenglow, Unattended, Overlapping] {
+    for simulator in [Votor, Alpenglow, Unattended, Overlapping, Fallback] {
         for seed in 0..5 {
             let (one, two) = (simulator.run(seed), simulator.run(seed));
             assert_eq!((one.trace, &one.counts), (two.trace, &two.counts), "seed {seed}");

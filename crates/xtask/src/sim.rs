@@ -55,6 +55,9 @@ pub struct Args {
     /// A whole day for each seed, on which the leaders of 3 % of the stake do not hear the pair
     #[arg(long)]
     deaf_leaders: bool,
+    /// A pair with `validator fallback` and agave behind it, also with --tower-bft
+    #[arg(long)]
+    fallback: bool,
     /// A machine is replaced, or the pair is rescued on its last machine, among random faults
     #[arg(long, conflicts_with_all = ["mutants", "votor", "alpenglow", "tower_bft", "unattended", "coverage"])]
     maintenance: bool,
@@ -107,6 +110,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     }
     command.args(args.unattended.then_some("--unattended"));
     command.args(args.overlapping.then_some("--overlapping"));
+    command.args(args.fallback.then_some("--fallback"));
     command.args(args.deaf_leaders.then_some("--deaf-leaders"));
     let status = command.status().context("starting cargo")?;
     if !status.success() {

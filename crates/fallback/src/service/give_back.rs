@@ -41,7 +41,7 @@ impl Service {
         let earlier = self.stop.take();
         let agave = running_agave(io, view, seal)?;
         let process = agave.map(|agave| agave.process);
-        // An unanswered `setIdentity` may be past its check of the file. Only the answer to a later call rules that out.
+        // An unanswered `setIdentity` may be past its check of the file. Only a later answer rules that out.
         let may_get_identity = seal.process == process && self.stepped_down != process;
         if let Some(agave) = agave.filter(|agave| agave.has_identity || may_get_identity) {
             self.stepped_down = None;
@@ -82,7 +82,7 @@ impl Service {
     }
 }
 
-/// Returns agave's state, or `None` if it is down. Fails if it might vote now or after a restart, and cannot be stopped.
+/// Returns agave's state, or `None` if it is down. Fails if it cannot be stopped, or might vote after a restart.
 fn running_agave<'a>(
     io: &mut impl FallbackIo,
     view: &'a View,

@@ -11,6 +11,7 @@ use {
     tandem_coordination::{
         audit_log::LogRecord,
         directives::DirectivesRecord,
+        fallback::FallbackStatus,
         hints::{FilesRecord, HeartbeatRecord, HoldRecord, NoteRecord, PresenceRecord},
         intent::IntentRecord,
     },
@@ -38,6 +39,7 @@ fn check(input: &[u8]) -> bool {
         | check_record::<HeartbeatRecord>(input)
         | check_record::<HoldRecord>(input)
         | check_record::<DirectivesRecord>(input)
+        | check_record::<FallbackStatus>(input)
         | check_record::<NoteRecord>(input)
         | check_record::<PresenceRecord>(input)
         | check_record::<FilesRecord>(input)
@@ -74,8 +76,15 @@ fn seeds() -> Vec<Vec<u8>> {
         json!({"on": true, "by": "a", "reason": "upgrade", "at": 1, "until": 2, "count": 1}),
         json!({"shape": 1, "nonce": 5, "term": 3, "silence": {"by": "a", "at": 1, "id": 6}, "exit": null,
             "hold": {"on": true, "by": "a", "reason": "upgrade", "at": 1}, "is_sealed": false}),
+        json!({"shape": 5, "identity": key, "term": 3, "instance": instance, "nonce": 5}),
+        json!({"shape": 1, "nonce": 5, "term": 3, "is_sealed": true, "fallback": {
+            "request": {"direction": "return", "by": "a"}, "seal": {"machine": "c", "phase": "voting",
+            "is_requested": false, "process": {"pid": 7, "start_id": 8}, "last_vote": 9, "shred_version": 2}}}),
+        json!({"host": "c", "version": "1", "agave_version": "4.4.0", "tip": 9, "slots_behind": 0, "has_identity": true,
+            "are_votes_landing": true, "objection": "a; b", "activity": "waiting", "at": 1, "is_running": true}),
         json!({"at": 1, "by": "a", "what": "hold"}),
-        json!({"host": "a", "version": "1", "role": "ACTIVE", "identity": key, "tip": 9, "caught_up": true, "at": 1}),
+        json!({"host": "a", "version": "1", "role": "ACTIVE", "identity": key, "tip": 9, "caught_up": true, "at": 1,
+            "shred_version": 2, "stops_at_slot": 64}),
         json!({"host": "a", "address": "127.0.0.1:8010", "genesis_hash": key, "at": 1}),
     ];
     let mut seeds = records.map(|record| record.to_string().into_bytes()).to_vec();

@@ -21,7 +21,7 @@ impl World {
 
     /// Produces the blocks of the leader window that starts at slot `first`, if validator `other` is its leader.
     pub(super) fn lead_window(&mut self, other: usize, first: Slot) {
-        if self.leader(first) != other {
+        if self.leader(first) != other || self.is_agave(other) && !self.agave_begins_window(first) {
             return;
         }
         let Some(cluster) = &mut self.alpenglow else { return };

@@ -111,6 +111,23 @@ impl VoteOracle {
         self.elsewhere.entry(vote.slot()).or_default().push(vote);
     }
 
+    /// Checks a vote of agave against all sent votes, and adds it to them. Returns whether it is a new one.
+    pub fn agave_voted(&mut self, vote: Vote) -> Result<bool, Violation> {
+        let cast = self.released.entry(vote.slot()).or_default();
+        if cast.contains(&vote) {
+            return Ok(false);
+        } else if let Some(other) = cast.iter().find(|other| !are_compatible(**other, vote)) {
+            return Err(found("I1", format!("agave: {vote:?} after {other:?}")));
+        }
+        cast.push(vote);
+        Ok(true)
+    }
+
+    /// Returns the votes that either client has sent for slots above `floor`.
+    pub fn sent_above(&self, floor: Slot) -> impl Iterator<Item = &Vote> {
+        self.released.range(floor + 1..).flat_map(|(_, votes)| votes)
+    }
+
     /// Returns the last voted slot if the etcd `entry` is the summary record of the Alpenglow vote history.
     pub fn newest_in(&self, entry: &KeyValue) -> Option<Slot> {
         if entry.key == self.keys.votes() { HistoryHead::decode(&entry.value).ok()?.newest } else { None }

@@ -1,10 +1,10 @@
 //! Checks all votes and blocks of a finished simulation for conflicts with each other.
 
 use {
-    super::Oracle,
-    crate::chain::Chain,
-    tandem_audit::{Auditor, FindingKind, Record, RecordKind},
-    tandem_types::Slot,
+    super::{Oracle, SentVote},
+    crate::{chain::Chain, outside_voter::OUTSIDE_VOTER},
+    tandem_audit::{Auditor, FindingKind, Record, RecordKind, Vote},
+    tandem_types::{BlockKey, Slot, Term},
 };
 
 impl Oracle {
@@ -35,6 +35,23 @@ impl Oracle {
         if verdict.unreadable > 0 {
             self.violate("I2", "a release that the auditor cannot read".into());
         }
+    }
+
+    /// Notes a Tower vote of agave, which is checked for conflicts like the pair's.
+    pub fn agave_voted(&mut self, block: BlockKey, bytes: Vec<u8>) {
+        let lockouts = Vote::from_transaction(&bytes).map(|vote| vote.lockouts).unwrap_or_default();
+        self.voted_outside(bytes);
+        self.casts.push(SentVote { order: self.order, by: (OUTSIDE_VOTER, Term(0)), block, lockouts });
+    }
+
+    /// Notes that agave's tower is lost. Later towers need not continue it, but must respect its lockouts.
+    pub fn agave_lost_tower(&mut self) {
+        self.breaks.push(self.order);
+    }
+
+    /// Returns the slot of the newest Tower vote that was sent since a tower was last lost.
+    pub fn last_tower_vote(&self) -> Option<Slot> {
+        self.casts.iter().filter(|cast| Some(&cast.order) > self.breaks.last()).map(|cast| cast.block.slot).max()
     }
 
     fn judge_votes(&mut self, released: &[Vec<Record>], here: &dyn Fn(&&Record) -> bool) {

@@ -7,6 +7,7 @@ use {
         chain::Chain,
         etcd::Etcd,
         event::{Action, Event},
+        fallback::Script,
         keys::{identity, next_identity},
         memo::Memo,
         node::Host,
@@ -50,8 +51,25 @@ impl World {
         let profile = Profile::unattended(is_alpenglow, &mut rng);
         let build = if is_alpenglow { Self::with_alpenglow } else { Self::with_tower_bft };
         let mut world = build(rng, profile, verbose);
-        (world.healed_at, world.unattended) = (Some(0), Some(UnattendedRun::new(world.hosts.len())));
-        world.at(0, Event::Act(Action::Check));
+        world.schedule_incidents();
+        world
+    }
+
+    fn schedule_incidents(&mut self) {
+        (self.healed_at, self.unattended) = (Some(0), Some(UnattendedRun::new(self.hosts.len())));
+        self.at(0, Event::Act(Action::Check));
+    }
+
+    /// Creates a simulation of a pair that has the fallback service and agave behind it.
+    pub fn with_fallback(seed: u64, is_alpenglow: bool, verbose: bool) -> Self {
+        let (mut rng, script) = (Rng::new(seed), Script::of(seed));
+        let profile = Profile::with_fallback(is_alpenglow, script != Script::Chaos, &mut rng);
+        let build = if is_alpenglow { Self::with_alpenglow } else { Self::with_tower_bft };
+        let mut world = build(rng, profile, verbose);
+        if script == Script::PairCopes {
+            world.schedule_incidents();
+        }
+        world.schedule_fallback(script);
         world
     }
 
@@ -103,6 +121,7 @@ impl World {
             twin: None,
             unattended: None,
             overlapping: None,
+            fallback: None,
             silence: Default::default(),
             etcd: Etcd::new(1 + rng.below(1000), profile.stale_reads),
             oracle: Oracle::new(&Hash::default(), identities, count),

@@ -1,5 +1,6 @@
 //! Tests each rule of the operator's directives.
 
+mod fallback;
 mod older;
 
 use {

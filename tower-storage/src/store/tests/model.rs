@@ -3,6 +3,7 @@
 
 mod agave;
 mod bound;
+mod fallback;
 mod oracle;
 mod process;
 mod properties;
@@ -118,6 +119,26 @@ fn nobody_claims_or_votes_after_a_seal() {
     holds(Bound { nodes: vec![budget(2, 2, 0, 1), command], agaves: 0, faults: 1, crashes: 1 });
 }
 
+/// Returns one validator beside the fallback service. A crash gives the service one more step, to repeat one.
+fn with_fallback(validator: Budget, faults: u8, crashes: u8) -> Bound {
+    let service = Budget { fallback_steps: 3 + crashes, ..Budget::default() };
+    Bound { nodes: vec![validator, service], agaves: 0, faults, crashes }
+}
+
+#[test]
+fn nobody_else_writes_while_agave_has_the_identity_and_its_votes_come_back() {
+    holds(with_fallback(budget(2, 3, 1, 0), 1, 0));
+    holds(with_fallback(budget(2, 3, 1, 0), 0, 1));
+    holds(with_fallback(Budget { silences: 1, ..budget(2, 2, 0, 0) }, 0, 0));
+    holds(with_fallback(Budget { unseals: 1, ..budget(2, 2, 0, 1) }, 0, 0));
+}
+
+#[test]
+fn without_the_fence_an_owner_votes_beside_agave() {
+    let unfenced = PlantedBug::Ignores(&["/owner", "/account/", "/claim/"]);
+    breaks_within(with_fallback(budget(1, 2, 0, 0), 0, 0), unfenced, &["a sealed store is not used"]);
+}
+
 /// Returns a pair in which one machine is told to fall silent twice, and an operator asks the other one to vote.
 fn silenced_pair(identity: usize, faults: u8) -> Bound {
     let asked = Budget { identity, operator_claims: 1, ..budget(1, 1, 0, 0) };
@@ -164,6 +185,11 @@ fn without_the_compare_of_the_tower_another_identity_takes_an_old_one_over() {
 
 mod long {
     use super::*;
+
+    #[test]
+    fn the_fallback_with_a_fault_and_a_crash() {
+        holds(with_fallback(budget(2, 2, 1, 0), 1, 1));
+    }
 
     #[test]
     fn further() {

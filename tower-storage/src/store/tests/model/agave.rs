@@ -111,7 +111,7 @@ impl Agave {
 }
 
 /// Returns the tower with one more vote, and that vote's slot. It is cached, because signing dominates the run time.
-fn after(tower: &[u8]) -> NextTower {
+pub fn after(tower: &[u8]) -> NextTower {
     static KEPT: Mutex<BTreeMap<Vec<u8>, NextTower>> = Mutex::new(BTreeMap::new());
     let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     let vote = || {

@@ -23,6 +23,9 @@ pub struct Budget {
     pub releases: u8,
     pub seals: u8,
     pub silences: u8,
+    pub unseals: u8,
+    /// The number of steps that the node takes as the fallback service. A stay with agave and the return need three.
+    pub fallback_steps: u8,
     /// The number of claims that an operator asks for. All other claims are unattended.
     pub operator_claims: u8,
     /// Whether the node reserves one more leader slot than it begins, which it may give back on stepping down.
@@ -43,6 +46,8 @@ impl Budget {
             (Command::GiveBackAndRelease, self.releases, owns && self.claims_ahead),
             (Command::Release, self.releases, owns),
             (Command::Seal, self.seals, !owns),
+            (Command::Unseal, self.unseals, !owns),
+            (Command::Fallback, self.fallback_steps, true),
             (Command::SetIdentity, self.operator_claims, !owns),
             (Command::Silence, self.silences, !owns),
             (Command::FallSilent, self.silences, owns),
@@ -56,6 +61,8 @@ impl Budget {
             Command::TakeOver | Command::HandOver => self.claims -= 1,
             Command::Vote => self.votes -= 1,
             Command::Seal => self.seals -= 1,
+            Command::Unseal => self.unseals -= 1,
+            Command::Fallback => self.fallback_steps -= 1,
             Command::SetIdentity => self.operator_claims -= 1,
             Command::Silence | Command::FallSilent => self.silences -= 1,
             Command::Lead | Command::LeadAndClaimAhead => self.slots -= 1,

@@ -3,6 +3,7 @@
 use {
     super::{
         agave::AGAVE,
+        fallback::AGAVE_SLOT,
         process::{IDENTITIES, Outcome, Process, ProcessId, signer},
     },
     crate::{MemoryKv, testing::vote_account},
@@ -54,6 +55,10 @@ pub struct Oracle {
     pub has_reused_a_slot: bool,
     /// Whether `vote-history export --seal` has succeeded, so that another validator may be voting.
     pub is_sealed: bool,
+    /// The node whose fallback service has given agave the identity, until that node has released it.
+    with_agave: Option<u8>,
+    /// The slot of the vote that the fallback's agave has cast.
+    pub agave_vote: Option<Slot>,
     /// The revision of the directives when a silence was last acknowledged, until an operator claims.
     silenced_at: Option<Revision>,
     /// Whether an operator's claim has ended an acknowledged silence.
@@ -85,6 +90,8 @@ impl Oracle {
         let changed = |key: &str| revision(before, key) != revision(after, key);
         let has_voted = RECORDS.towers().any(|key| changed(key));
         self.insist(!(self.is_sealed && has_voted), Breach::UsedAfterSeal);
+        self.insist(self.with_agave.is_none_or(|node| node == sender.who.node), Breach::UsedAfterSeal);
+        self.with_agave.take_if(|_| predecessor(after).is_none());
         // A release gives slots back in the transaction that ends the term, so the window is judged first.
         for names in RECORDS.identities.iter().filter(|names| changed(&names.window)) {
             self.insist(self.may_write(sender), Breach::WriteWithoutTerm);
@@ -182,6 +189,13 @@ impl Oracle {
             Outcome::Sealed(exported) => {
                 self.insist(*exported == last_vote(store, &names.tower).unwrap_or(0), Breach::UsedAfterSeal);
                 self.is_sealed = true;
+            }
+            Outcome::Offered(exported) => {
+                let is_sealed = self.holder.is_some_and(|holder| holder.who.node == who.node);
+                self.insist(is_sealed && Some(*exported) == last_vote(store, &names.tower), Breach::UsedAfterSeal);
+                self.insist(self.silenced_at.is_none(), Breach::SilenceBroken);
+                self.agave_voted(exported + 1);
+                (self.with_agave, self.agave_vote, self.led[0]) = (Some(who.node), Some(self.voted), AGAVE_SLOT);
             }
             Outcome::RecordedTowerVote { slot, at } => {
                 let recorded = store.entries.get(&names.tower).cloned();

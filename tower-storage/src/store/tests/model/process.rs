@@ -50,6 +50,10 @@ pub enum Command {
     GiveBackAndRelease,
     /// Reads the vote store and seals it against further voting, whoever owns the identity.
     Seal,
+    /// Runs `vote-history unseal`.
+    Unseal,
+    /// Takes the fallback service's next step.
+    Fallback,
     /// Claims the identity in a planned handover that an operator has asked for, which ends a silence.
     SetIdentity,
     /// Releases the identity with the cause `Silence`.
@@ -128,6 +132,8 @@ pub enum Outcome {
     },
     /// The vote store is sealed, and the exported tower ends with this slot.
     Sealed(Slot),
+    /// The fallback gives agave the identity, with a tower that ends with this slot.
+    Offered(Slot),
     /// A command for silence has reported success.
     Silenced,
     /// The command gave no right to sign: it was refused, lost the identity, timed out or released the identity.
@@ -255,6 +261,13 @@ fn perform(
             Err(ClaimError::Quarantined { reason, .. }) => Outcome::Doubts(reason),
             Err(_refused_or_no_answer) => Outcome::Nothing,
         },
+        Command::Unseal => {
+            drop(store.read().map(|snapshot| store.unseal(&snapshot, UnixMillis(1))));
+            Outcome::Nothing
+        }
+        Command::Fallback => super::fallback::step(store)
+            .or_else(|| store.quarantine().map(|reason| Outcome::Doubts(reason.into())))
+            .unwrap_or(Outcome::Nothing),
         Command::FallSilent => {
             store.explain(ReleaseCause::Silence, "");
             store.release(UnixMillis(1)).map_or(Outcome::Nothing, |()| Outcome::Silenced)

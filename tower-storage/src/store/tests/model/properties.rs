@@ -32,6 +32,12 @@ pub fn of(bound: &Bound, has_copies: bool, is_one_identity: bool) -> Vec<Propert
         Property::always("a silence is obeyed", |_, world: &World| !world.oracle.has_found(Breach::SilenceBroken)),
     ];
     // The invariants only mean something if the interesting states are reached.
+    if bound.nodes.iter().any(|budget| budget.fallback_steps > 0) {
+        properties.push(Property::sometimes("we vote after a return from agave", |_, world: &World| {
+            world.oracle.agave_vote.is_some_and(|slot| world.oracle.voted > slot)
+        }));
+        return properties;
+    }
     if bound.nodes.iter().any(|budget| budget.silences > 0) {
         properties.push(Property::sometimes("an operator ends a silence", |_, w: &World| w.oracle.has_resumed));
         return properties;

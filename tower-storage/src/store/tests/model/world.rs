@@ -143,7 +143,8 @@ impl Protocol {
     /// Returns the start of a nonce range that is distinct for each command of each process.
     fn nonces(&self, node: &Node) -> u64 {
         let Budget { claims, votes, slots, releases, seals, silences, operator_claims, .. } = node.left;
-        let commands_left = u64::from(claims + votes + slots + releases + seals + silences + operator_claims);
+        let tools = seals + node.left.unseals + node.left.fallback_steps;
+        let commands_left = u64::from(claims + votes + slots + releases + tools + silences + operator_claims);
         match self.plant {
             PlantedBug::Clones => 0,
             PlantedBug::Nothing | PlantedBug::Ignores(_) => {
@@ -292,14 +293,7 @@ impl Model for Protocol {
                 None => node.left.possible(node.process.term().is_some()),
             };
             for command in commands {
-                // The first transaction of a takeover only reads.
-                let writes = match &node.doing {
-                    Some(doing) => writes(&doing.asks),
-                    None => !matches!(
-                        command,
-                        Command::TakeOver | Command::HandOver | Command::Seal | Command::SetIdentity | Command::Silence
-                    ),
-                };
+                let writes = self.next(node, command).is_some_and(|doing| writes(&doing.asks));
                 let outcomes = outcomes(world.faults, writes);
                 actions.extend(outcomes.iter().map(|delivery| Action::Step { node: at, command, delivery: *delivery }));
             }

@@ -1,0 +1,195 @@
+//! Tests each of the service's decisions alone. `crates/sim` tests them together, with faults at every step.
+
+mod bench;
+
+use {
+    crate::{Service, Settings, operator::return_without_agave},
+    bench::{Bench, NOW, keys, settings},
+    std::time::Duration,
+    tandem_bls::{Vote, VoteHistory},
+    tandem_coordination::{
+        fallback::{
+            Direction::{Leave, Return},
+            Phase::{Offered, Returning, Sealed, Silenced, Voting},
+        },
+        hints::HoldRecord,
+    },
+    tandem_fence::{
+        kv::{Kv, Txn},
+        records::{OwnerRecord, Record, ReleaseCause},
+    },
+    tandem_tower_storage::VoteFile,
+};
+
+type Change = fn(&mut Bench);
+
+fn release(bench: &mut Bench, cause: ReleaseCause) {
+    bench.owner.explain(cause, "test");
+    bench.owner.release(NOW).unwrap();
+}
+
+#[test]
+fn agave_takes_over_after_twelve_seconds_or_after_thirty_from_an_owner_whose_votes_are_lost() {
+    for (is_owner_running, seconds) in [(false, 12), (true, 30)] {
+        let mut bench = Bench { is_owner_running, are_votes_lost: true, ..Bench::new() };
+        assert_eq!([bench.run(seconds - 1), bench.run(2)], [None, Some(Voting)]);
+    }
+}
+
+#[test]
+fn an_unfit_agave_gets_no_identity_and_the_pair_is_told_beforehand() {
+    let cases: [(&str, Change); 9] = [
+        ("sees no new blocks", |bench| bench.is_halted = true),
+        ("200 slots behind", |bench| bench.agave.status.slots_behind = 200),
+        ("slots behind", |bench| bench.machines[0].tip = 20),
+        ("another chain", |bench| bench.agave.status.shred_version = 7),
+        ("--identity is the staked key", |bench| bench.agave.status.may_start_staked = true),
+        ("two validators may vote", |bench| bench.agave.status.has_identity = true),
+        ("no voter's key", |bench| bench.agave.status.misconfiguration = Some("no voter's key".into())),
+        ("does not answer", |bench| bench.agave.is_silent = true),
+        ("that the vote store lacks", |bench| bench.crash().agave.status.last_vote = Some(111)),
+    ];
+    for (objection, change) in cases {
+        let mut bench = Bench::new();
+        assert_eq!(bench.objection(), "");
+        change(&mut bench);
+        bench.run(10);
+        assert!(bench.objection().contains(objection), "{objection}: {}", bench.objection());
+        assert_eq!((bench.crash().ask(Leave).run(40), bench.agave.exports), (None, 0), "{objection}");
+    }
+}
+
+#[test]
+fn a_halt_or_an_outage_of_etcd_does_not_count_and_the_pair_gets_longer_afterwards() {
+    for is_halted in [true, false] {
+        let mut bench = Bench { is_halted, ..Bench::new() };
+        let memory = bench.etcd.0.lock().unwrap().take_if(|_| !is_halted);
+        assert_eq!(bench.crash().run(120), None);
+        bench.is_halted = false;
+        memory.into_iter().for_each(|memory| *bench.etcd.0.lock().unwrap() = Some(memory));
+        assert_eq!([bench.run(29), bench.run(3)], [None, Some(Voting)]);
+    }
+}
+
+#[test]
+fn a_directive_forbids_a_takeover_even_before_a_gate_until_an_operator_asks() {
+    let older_silence: Change = |bench| {
+        let ended = Some("cause=operator; set-identity [silence]".into());
+        let owner = OwnerRecord { released: true, ended, ..bench.owner.read().unwrap().owner.unwrap() };
+        bench.etcd.txn(&Txn::of(vec![owner.put(keys().owner())]), Duration::MAX).unwrap();
+    };
+    let directives: [Change; 5] = [
+        older_silence,
+        |bench| release(bench.ask(Leave), ReleaseCause::Silence),
+        |bench| release(bench, ReleaseCause::Operator),
+        |bench| release(bench, ReleaseCause::Exit),
+        |bench| drop(bench.owner.set_hold(HoldRecord::unreadable()).unwrap()),
+    ];
+    for directive in directives {
+        let mut bench = Bench::new();
+        directive(bench.crash());
+        bench.machines.iter_mut().for_each(|machine| machine.stops_at_slot = Some(200));
+        assert_eq!([bench.run(50), bench.ask(Leave).run(2)], [None, Some(Voting)]);
+    }
+}
+
+#[test]
+fn an_exit_and_a_request_expire_and_an_export_seal_does_not() {
+    let mut bench = Bench::new();
+    release(&mut bench, ReleaseCause::Exit);
+    assert_eq!([bench.run(85), bench.run(10)], [None, Some(Voting)]);
+
+    let mut bench = Bench::new();
+    bench.owner.seal(&bench.etcd.open(3).read().unwrap(), NOW).unwrap();
+    assert_eq!(bench.ask(Leave).run(121), None);
+    assert_eq!(bench.owner.directives().unwrap().unwrap().fallback.request, None);
+}
+
+#[test]
+fn the_pair_leaves_shortly_before_a_gate_that_both_machines_lack() {
+    for (stops_at_slot, expected) in [(None, None), (Some(9_000), None), (Some(300), Some(Voting))] {
+        let mut bench = Bench::new();
+        (bench.machines[0].stops_at_slot, bench.machines[1].stops_at_slot) = (Some(300), stops_at_slot);
+        assert_eq!([bench.run(7), bench.run(3)], [None, expected]);
+    }
+}
+
+#[test]
+fn agave_waits_for_the_pairs_leader_slots_and_for_a_gap() {
+    let mut bench = Bench::new();
+    drop(bench.owner.claim_leader_slot(190).unwrap());
+    assert_eq!(bench.crash().run(15), Some(Sealed));
+    bench.agave.status.next_leader_slot = Some(200);
+    assert_eq!(bench.run(3), Some(Sealed));
+    bench.agave.status.next_leader_slot = None;
+    assert_eq!(bench.run(1), Some(Voting));
+}
+
+#[test]
+fn a_file_in_agaves_folder_is_merged_before_it_is_replaced() {
+    let (mut bench, vote) = (Bench::new(), Vote::Skip { slot: 120 });
+    bench.agave.file = Some(VoteFile::History(VoteHistory { votes: [(120, vec![vote])].into(), ..Default::default() }));
+    assert_eq!(bench.ask(Leave).run(4), Some(Voting));
+    assert!(bench.owner.inspect_history().unwrap().unwrap().votes.contains(&vote));
+}
+
+#[test]
+fn a_restarted_agave_goes_on_with_its_own_file_once_it_has_replayed_its_earlier_run() {
+    let mut bench = Bench::with_agave();
+    (bench.agave.status.tip, bench.agave.status.last_vote) = (50, Some(10));
+    bench.restart_agave().run(14);
+    assert!(!bench.agave.status.has_identity);
+    bench.run(3);
+    assert!(bench.agave.status.has_identity && bench.agave.exports == 1);
+}
+
+#[test]
+fn an_operators_step_down_of_agave_outlasts_its_restart() {
+    let mut bench = Bench::with_agave();
+    bench.agave.status.has_identity = false;
+    assert_eq!([bench.run(1), bench.restart_agave().run(40)], [Some(Silenced); 2]);
+    assert_eq!(bench.ask(Leave).run(5), Some(Voting));
+}
+
+#[test]
+fn a_return_waits_for_agaves_last_vote() {
+    let mut bench = Bench::with_agave();
+    bench.agave.late_votes = 15;
+    assert_eq!([bench.ask(Return).run(3), bench.run(2)], [Some(Returning), None]);
+    assert_eq!((bench.owner.read().unwrap().last_vote(), bench.agave.file), (bench.agave.status.last_vote, None));
+}
+
+#[test]
+fn a_return_waits_while_an_unanswered_call_may_give_agave_the_identity() {
+    let mut bench = Bench::new();
+    bench.agave.is_blocked = true;
+    assert_eq!([bench.ask(Leave).run(2), bench.ask(Return).run(40)], [Some(Offered), Some(Returning)]);
+    bench.agave.is_blocked = false;
+    assert_eq!(bench.run(2), None);
+    assert_eq!(bench.owner.read().unwrap().last_vote(), Some(119), "the slots before the last offer are closed");
+}
+
+#[test]
+fn a_return_in_a_halt_trusts_only_the_file_of_a_running_agave() {
+    let halted = || Bench { is_halted: true, ..Bench::with_agave() };
+    assert_eq!([halted().ask(Return).run(40), halted().restart_agave().ask(Return).run(40)], [None, Some(Returning)]);
+}
+
+#[test]
+fn a_lost_agave_keeps_the_identity_until_an_operator_confirms_that_it_stays_off() {
+    let mut bench = Bench::with_agave();
+    bench.agave.is_silent = true;
+    assert_eq!(bench.ask(Return).run(40), Some(Voting));
+    assert!(bench.objection().contains("may still vote"));
+
+    bench.agave.is_silent = false;
+    bench.service = Service::new(Settings { machine: "another".into(), ..settings() }, bench.etcd.open(4));
+    assert_eq!(bench.restart_agave().run(10), Some(Voting));
+    assert!(bench.objection().contains("--agave-stays-off") && !bench.agave.status.has_identity);
+
+    let mut command = bench.etcd.open(3);
+    assert!(return_without_agave(&mut command, (400, Some(390)), true, NOW).unwrap_err().contains("may still run"));
+    return_without_agave(&mut command, (400, Some(320)), true, NOW).unwrap();
+    let store = command.read().unwrap();
+    assert_eq!((store.is_sealed, store.votes.unwrap().closed, store.window.unwrap().watermark), (false, 432, 432));
+}

@@ -1,0 +1,212 @@
+//! Checks the moves between Tandem and agave.
+//!
+//! agave's votes also pass the usual checks for conflicts. Two voters mostly agree by chance, so these checks ask for
+//! more: each client must know all votes of the other that it could contradict.
+
+use {
+    super::{NODE, Script, Stage},
+    crate::{
+        chain,
+        keys::identity,
+        time::{MS, SECOND, Time},
+        tools::LocalKv,
+        world::World,
+    },
+    std::{collections::BTreeSet, sync::LazyLock},
+    tandem_coordination::fallback::{FallbackSeal, FallbackState, Phase},
+    tandem_fence::{keys::Keys, kv::Revision},
+    tandem_tower_storage::VoteFile,
+    tandem_types::{Hash, Slot},
+};
+
+/// The etcd keys of the simulated identity and its vote account.
+pub static KEYS: LazyLock<Keys> =
+    LazyLock::new(|| Keys::new(&Hash::default(), &identity()).for_account(&chain::vote_account()));
+/// The keys that change whenever the seal does.
+static SEAL_KEYS: LazyLock<Vec<String>> =
+    LazyLock::new(|| KEYS.directives().into_iter().chain([KEYS.owner()]).collect());
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Client {
+    Tandem,
+    Agave,
+}
+
+/// The facts that the fallback's oracles have collected.
+#[derive(Default)]
+pub struct Observed {
+    /// The stored request and seal, and the revision of their last change.
+    state: FallbackState,
+    revision: Option<Revision>,
+    /// The client that has sent the last vote, and when.
+    last_vote: Option<(Client, Time)>,
+    /// When a lockout of Tower BFT last kept both clients from voting.
+    locked_out_at: Time,
+    agave_blocks: BTreeSet<Slot>,
+    /// The cluster's tip when the script's first event happened.
+    pub first_slot: Slot,
+    /// Whether an operator has made agave step down, and has not asked for votes since.
+    is_agave_silenced: bool,
+}
+
+impl World {
+    /// Notes that a client sends a vote, and checks the pause if the other client has sent the one before.
+    pub fn note_voter(&mut self, client: Client) {
+        let Some(run) = &mut self.fallback else { return };
+        let earlier = run.observed.last_vote.replace((client, self.now));
+        let Some((_, at)) = earlier.filter(|(earlier, _)| *earlier != client) else { return };
+        let (pause, script) = (self.now - at.max(run.observed.locked_out_at), run.script);
+        let (what, limit) = match (script, client) {
+            (Script::Chaos, _) => ("changes of client among faults", Time::MAX),
+            // The wait for a gap between leader windows is counted in slots.
+            (Script::ClientFails, Client::Agave) if self.profile.slot_time > 200 * MS => {
+                ("takeovers in time", 26 * SECOND)
+            }
+            (Script::ClientFails, Client::Agave) => ("takeovers in time", 20 * SECOND),
+            // The forks and skipped slots of the Tower BFT cluster go on during a planned move.
+            _ if self.alpenglow.is_none() => ("planned moves in time", 20 * SECOND),
+            _ => ("planned moves in time", 10 * self.profile.slot_time + 8 * self.profile.store_latency),
+        };
+        self.count(what);
+        self.note(NODE, &format!("{client:?} votes after a pause of"), pause / MS);
+        if pause > limit {
+            self.oracle.violate("pause", format!("{script:?}: {client:?} votes only after {} ms", pause / MS));
+        }
+    }
+
+    pub(super) fn is_voting(&mut self, client: Client) -> bool {
+        self.observed().last_vote.is_some_and(|(last, at)| last == client && self.now - at < SECOND)
+    }
+
+    pub(super) fn seal(&self) -> Option<FallbackSeal> {
+        self.fallback.as_ref()?.observed.state.seal.clone()
+    }
+
+    pub(super) fn check_fallback(&mut self) {
+        self.observe_seal();
+        let is_locked_out = self.alpenglow.is_none() && self.bound_until() >= self.tip_slot();
+        let Some(run) = &mut self.fallback else { return };
+        if is_locked_out {
+            run.observed.locked_out_at = self.now;
+        }
+        if let Some(slot) = run.observed.agave_blocks.intersection(&self.oracle.slots_led).next() {
+            self.oracle.violate("I2", format!("both clients lead slot {slot}"));
+        }
+    }
+
+    /// Checks that a new seal was called for, and that the store has agave's votes when a seal is lifted.
+    pub(super) fn observe_seal(&mut self) {
+        let revision = SEAL_KEYS.iter().filter_map(|key| Some(self.etcd.memory.entries.get(key)?.1)).max();
+        if std::mem::replace(&mut self.observed().revision, revision) == revision {
+            return;
+        }
+        let mut store = LocalKv::new(self.etcd.memory.clone()).open();
+        let Ok(Ok(directives)) = store.directives() else { return };
+        let before = std::mem::replace(&mut self.observed().state, directives.fallback);
+        match (before.seal, self.seal()) {
+            (None, Some(seal)) => {
+                self.count(if seal.is_requested { "seals on request" } else { "automatic seals" });
+                let (script, stage) = (self.run_state().script, self.run_state().stage);
+                if script == Script::OlderSilence || script != Script::Chaos && stage != Stage::AwaitingAgave {
+                    self.oracle.violate("stable owner", format!("{script:?}: agave takes over without need"));
+                }
+            }
+            (Some(_), None) => {
+                self.count("seals lifted");
+                let stored = store.read().and_then(|snapshot| store.vote_file(&snapshot)).ok().flatten();
+                self.check_complete("the unsealed store", stored.as_ref(), 0);
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+    }
+
+    /// Checks that `file` has every sent vote that a voter with this file and this `root` could contradict.
+    pub(super) fn check_complete(&mut self, name: &str, file: Option<&VoteFile>, root: Slot) {
+        let missing = match (&self.oracle.votes, file) {
+            (Some(votes), Some(VoteFile::History(history))) => votes
+                .sent_above(root.max(history.root))
+                .find(|vote| !history.votes.get(&vote.slot()).is_some_and(|known| known.contains(vote)))
+                .map(|vote| vote.slot()),
+            (Some(votes), _) => votes.sent_above(root).next().map(|vote| vote.slot()),
+            (None, _) => self.oracle.last_tower_vote().filter(|slot| Some(*slot) > file.and_then(VoteFile::last_vote)),
+        };
+        if let Some(slot) = missing {
+            self.oracle.violate("I6", format!("{name} lacks a vote for slot {slot}"));
+        }
+    }
+
+    /// Checks that agave may vote. After a return, a stuck voting loop may still do so in slots that are closed.
+    pub(super) fn check_agave_vote(&mut self, slot: Slot) {
+        self.note(NODE, "ballot", slot);
+        self.count("votes of agave");
+        if self.agave_status().is_some_and(|agave| !agave.has_identity) {
+            self.count("votes of agave after its step-down");
+        }
+        if self.oracle.votes.as_ref().is_some_and(|votes| votes.closed() >= Some(slot)) {
+            return;
+        } else if self.seal().is_none() {
+            self.oracle.violate("I3", format!("agave votes for slot {slot} although the store is not sealed"));
+        } else if self.is_silenced() {
+            self.oracle.violate("silence", "agave votes although a command for silence has succeeded".into());
+        }
+        self.note_voter(Client::Agave);
+    }
+
+    pub(super) fn note_agave_block(&mut self, slot: Slot) {
+        self.note(NODE, "agave leads", slot);
+        self.count("blocks of agave");
+        self.observed().agave_blocks.insert(slot);
+    }
+
+    /// Notes that agave's identity has changed. An operator's step-down binds once the service has seen agave vote.
+    pub(super) fn note_identity(&mut self, is_staked: bool, is_by_operator: bool) {
+        self.note(
+            NODE,
+            if is_by_operator { "an operator sets agave's identity" } else { "agave's identity" },
+            is_staked.into(),
+        );
+        let Observed { state, is_agave_silenced, .. } = self.observed();
+        let is_settled = state.request.is_none() && state.seal.as_ref().is_some_and(|seal| seal.phase == Phase::Voting);
+        if is_staked && *is_agave_silenced {
+            self.oracle.violate("silence", "agave gets the identity again after an operator's step-down".into());
+        } else if is_by_operator && is_settled {
+            *is_agave_silenced = true;
+            self.count("step-downs of agave checked");
+        }
+    }
+
+    /// Notes the end of agave's process, which hides a step-down that the service has not stored yet.
+    pub(super) fn note_agave_end(&mut self) {
+        self.note(NODE, "agave ends", 0);
+        self.count("restarts of agave");
+        self.observed().is_agave_silenced &= self.seal().is_some_and(|seal| seal.phase == Phase::Silenced);
+    }
+
+    pub(super) fn note_agave_panic(&mut self) {
+        self.count("panics of agave");
+        if self.run_state().script != Script::Chaos {
+            self.oracle.violate("no panic", "agave's identity has changed just before a leader window".into());
+        }
+    }
+
+    /// Notes that an operator has asked one of the clients to vote.
+    pub(super) fn note_fallback_request(&mut self) {
+        self.end_silence();
+        self.observed().is_agave_silenced = false;
+    }
+
+    /// Checks that the planned moves of an Alpenglow run have cost no leader slot.
+    pub(super) fn check_leader_slots(&mut self) {
+        let is_planned = |script| matches!(script, Script::Leave | Script::MissingGate) && self.alpenglow.is_some();
+        let Some(run) = self.fallback.as_ref().filter(|run| is_planned(run.script)) else { return };
+        let is_led = |slot: &Slot| self.oracle.slots_led.contains(slot) || run.observed.agave_blocks.contains(slot);
+        if let Some(slot) = (run.observed.first_slot..self.tip_slot()).find(|it| self.profile.leads(*it) && !is_led(it))
+        {
+            self.oracle.violate("handover", format!("a planned move has lost the leader slot {slot}"));
+        }
+    }
+
+    fn observed(&mut self) -> &mut Observed {
+        &mut self.run_state().observed
+    }
+}
