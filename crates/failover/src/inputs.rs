@@ -30,8 +30,9 @@ pub enum VotingInput {
     TowerVote { decision: Box<Decision>, frozen_at: Option<MonoTime> },
     /// Asks to record and send Alpenglow votes.
     Votes(VoteRequest),
-    /// Loads the Alpenglow vote history after a takeover. If none exists, votes in slots up to `floor` are forbidden.
-    OpenHistory { term: Term, floor: Slot },
+    /// Loads the Alpenglow vote history after a takeover. If there is none, or if it `lacks_votes`, votes in slots up
+    /// to `floor` are forbidden.
+    OpenHistory { term: Term, floor: Slot, lacks_votes: bool },
     /// The identity's next leader slots, to be claimed in the vote store in advance.
     UpcomingSlots(UpcomingSlots),
     /// Asks to reserve a leader slot that is about to begin in the vote store, unless it is reserved already.
@@ -78,7 +79,7 @@ pub enum StoreCommand {
         claim: ClaimOrder,
         slot: Slot,
     },
-    /// Sets the on-chain tower that votes are checked against while the vote store has no tower.
+    /// Sets the on-chain tower that votes are checked against while the vote store has no newer one.
     AdoptChainTower {
         tower: Tower,
     },

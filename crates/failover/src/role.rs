@@ -350,6 +350,9 @@ impl RoleDriver {
             TowerSource::Fresh => AdoptedTower::default(),
             TowerSource::Chain => match io.chain_tower() {
                 Ok((adopted, recorded)) => {
+                    // If none of the missing votes has landed, the stored tower is still the newest.
+                    let stored = claimed.filter(|stored| stored.last_slot() >= recorded.last_slot());
+                    let adopted = stored.map_or(adopted, |stored| io.adopted(stored));
                     io.store(StoreCommand::AdoptChainTower { tower: recorded })?;
                     AdoptedTower { outlived: outlives, ..adopted }
                 }
@@ -357,7 +360,8 @@ impl RoleDriver {
             },
         };
         let identity = self.machine.identity().unwrap_or_default();
-        io.send_to_voter(VoterInput::Prepare(Box::new(Takeover { term, identity, outlives, tower })))?;
+        let lacks_votes = source == TowerSource::Chain;
+        io.send_to_voter(VoterInput::Prepare(Box::new(Takeover { term, identity, outlives, lacks_votes, tower })))?;
         Ok(None)
     }
 

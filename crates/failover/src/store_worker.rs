@@ -86,6 +86,7 @@ pub(crate) enum Task {
     OpenHistory {
         term: Term,
         floor: Slot,
+        lacks_votes: bool,
     },
     Command(StoreCommand),
 }
@@ -201,13 +202,7 @@ impl StoreWorker {
                 StoreResult::Written { batch, newest_vote: self.store().and_then(|store| store.known().newest_vote) }
             }
             Task::TowerVote(decision) => StoreResult::TowerVote(self.record_tower_vote(&decision)),
-            // The request may be for a term that has ended since.
-            Task::OpenHistory { term, floor } => match self.store().filter(|store| store.term() == Some(term)) {
-                Some(store) => store
-                    .open_history(floor)
-                    .map_or_else(StoreResult::Failed, |recorded| StoreResult::HistoryOpened { term, recorded }),
-                None => StoreResult::Done,
-            },
+            Task::OpenHistory { term, floor, lacks_votes } => self.open_history(term, floor, lacks_votes),
             Task::Command(command) => self.command(command),
         };
         if let (StoreResult::Written { .. } | StoreResult::TowerVote(_), Some(open), Some(files)) =
@@ -218,6 +213,13 @@ impl StoreWorker {
         }
         self.keep()?;
         Ok(result)
+    }
+
+    fn open_history(&mut self, term: Term, floor: Slot, lacks_votes: bool) -> StoreResult {
+        // The request may be for a term that has ended since.
+        let Some(store) = self.store().filter(|store| store.term() == Some(term)) else { return StoreResult::Done };
+        let opened = if lacks_votes { store.open_history_after(floor) } else { store.open_history(floor) };
+        opened.map_or_else(StoreResult::Failed, |recorded| StoreResult::HistoryOpened { term, recorded })
     }
 
     fn write(&mut self, leader_slots: Vec<Slot>, votes: Vec<VoteCasts>) -> Result<RecordedBatch, RecordError> {

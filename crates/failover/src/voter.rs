@@ -40,6 +40,8 @@ pub struct Takeover {
     pub identity: Pubkey,
     /// The last slot in which the identity may have voted, for use if no history is stored. `None` in a new cluster.
     pub outlives: Option<Slot>,
+    /// Whether votes may be missing from the vote store, so that `outlives` also applies to a stored history.
+    pub lacks_votes: bool,
     /// The tower to continue. It is empty under Alpenglow, where the voter reads the vote history itself.
     pub tower: AdoptedTower,
 }

@@ -100,7 +100,9 @@ impl<P: VotingIo> VotingDriver<P> {
             VotingInput::TowerVote { decision, frozen_at } => {
                 self.queue.push_tower_vote(QueuedTowerVote { decision, timing: VoteTiming { frozen_at, queued_at } });
             }
-            VotingInput::OpenHistory { term, floor } => self.queue.push_task(Task::OpenHistory { term, floor }),
+            VotingInput::OpenHistory { term, floor, lacks_votes } => {
+                self.queue.push_task(Task::OpenHistory { term, floor, lacks_votes })
+            }
             VotingInput::Store(command) => self.queue.push_task(Task::Command(command)),
             VotingInput::ClaimSlot(slot) => match self.claims.take(slot) {
                 Some(claim) => self.io.answer_slot(slot, Some(claim))?,

@@ -4,7 +4,7 @@
 use {
     crate::{
         inputs::{PreparedHistory, VoteRequest, VotingInput},
-        voter::{VoteRequestId, VoterInput},
+        voter::{Takeover, VoteRequestId, VoterInput},
     },
     tandem_bls::{AggregateSignature, Vote},
     tandem_env::exit::Failure,
@@ -112,7 +112,7 @@ impl VotorDriver {
     /// caller must add our own signed votes to the consensus pool, because only it knows our validator rank.
     pub fn take(&mut self, now: MonoTime, input: VoterInput, io: &mut impl VotorIo) -> Result<(), Failure> {
         match input {
-            VoterInput::Prepare(takeover) => self.prepare(takeover.term, takeover.outlives, io),
+            VoterInput::Prepare(takeover) => self.prepare(&takeover, io),
             VoterInput::HistoryOpened { term, recorded } => self.opened(term, recorded, io),
             VoterInput::Activate => match self.prepared.take() {
                 Some(record) => self.event(now, Event::Adopt(record), io),
@@ -127,7 +127,8 @@ impl VotorDriver {
         }
     }
 
-    fn prepare(&mut self, term: Term, outlives: Option<Slot>, io: &mut impl VotorIo) -> Result<(), Failure> {
+    fn prepare(&mut self, takeover: &Takeover, io: &mut impl VotorIo) -> Result<(), Failure> {
+        let Takeover { term, outlives, lacks_votes, .. } = *takeover;
         (self.term, self.prepared) = (Some(term), None);
         // Nothing is finalized yet when a cluster begins.
         let begins = outlives.is_none() && self.voter.finality().is_empty();
@@ -136,7 +137,7 @@ impl VotorDriver {
             true => self.voter.root().slot,
             false => self.voter.floor_without_record().max(outlives.unwrap_or(0)),
         };
-        io.send_to_voting(VotingInput::OpenHistory { term, floor })
+        io.send_to_voting(VotingInput::OpenHistory { term, floor, lacks_votes })
     }
 
     fn opened(&mut self, term: Term, recorded: StoredHistory, io: &mut impl VotorIo) -> Result<(), Failure> {

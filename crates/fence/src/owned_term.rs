@@ -38,7 +38,7 @@ pub struct OwnedTerm {
     /// The revision of each [`GuardedKey`] after our last write, or else at the claim.
     revisions: [Revision; 3],
     tower: Option<StoredTower>,
-    /// The tower that the first vote is checked against while the vote store has none.
+    /// The tower that the first vote is checked against if the stored one is missing or older.
     base: Tower,
     /// The Alpenglow vote history. No earlier owner can write after our claim, so reading it there is enough.
     history: Result<Option<HistoryWindows>, Quarantine>,

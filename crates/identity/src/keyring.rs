@@ -173,6 +173,14 @@ impl Keyring {
         pubkey
     }
 
+    /// Makes the key that the node started with its standby key if it is `unstaked`, and gossips as a standby.
+    pub fn stand_by_as_first(&self, unstaked: &Pubkey) {
+        if let Some(key) = self.first.get().filter(|key| key.pubkey() == *unstaked) {
+            self.standby.store(key.clone());
+        }
+        self.gossip_as_standby();
+    }
+
     /// Returns the key that gossip, repair and TLS use now.
     pub fn node(&self) -> NodeKey {
         NodeKey::new(self.gossip_identity.load_full())

@@ -56,7 +56,7 @@ pub struct Config {
     pub is_self_restart: bool,
     /// Whether a claim is refused while the store has no votes.
     pub require_tower: bool,
-    /// Whether a store without votes may be used although the chain has some (`--adopt-chain-tower`).
+    /// Whether an empty store or an outdated file store may be used (`--adopt-chain-tower`).
     pub adopt_chain_tower: bool,
     /// Whether the store is a folder that this process has locked, so that any other owner in it has ended.
     pub store_is_exclusive: bool,

@@ -188,7 +188,7 @@ pub enum NodeIdentity {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TowerSource {
     Store,
-    /// The store has none, so the vote account's state on chain is used.
+    /// The store has none or an outdated one, so the vote account's state on chain is used.
     Chain,
     /// The identity has never voted.
     Fresh,

@@ -25,7 +25,7 @@ pub use objections::RECOVER;
 use {
     crate::{config::*, event::*, policy::*},
     std::{collections::BTreeMap, time::Duration},
-    step_down::{End, Loss, StepDown},
+    step_down::{End, StepDown},
     tandem_coordination::{facts::StoreFacts, legacy},
     tandem_fence::records::{OwnerRecord, ReleaseCause, describe_owner},
     tandem_monitor::{
@@ -233,7 +233,7 @@ impl Machine {
             Event::VoteReleased => self.vote_sent(),
             Event::VoteUnreleased { reason } => self.vote_not_sent(&reason),
             Event::RecordFenced { by } => self.fenced(None, &by),
-            Event::RecordTimeout { reason } => self.stop_at_once(Loss::StoreLost, &reason),
+            Event::RecordTimeout { reason } => self.stop_at_once(ExitStatus::StoreLost, &reason),
             Event::LeaderSlotDone => self.production_halted(),
             Event::VotesSettled { last_claimed } => self.votes_settled(last_claimed),
             Event::Released | Event::ReleaseFailed => self.released(event == Event::Released),

@@ -54,7 +54,7 @@ impl VoteStore {
         Ok(recorded)
     }
 
-    /// Sets the on-chain tower that the first vote is checked against, if the vote store has no tower.
+    /// Sets the on-chain tower that the first vote is checked against, if the vote store has no newer one.
     pub fn adopt_chain_tower(&mut self, base: Tower) -> Result<(), RecordError> {
         self.as_owner(|term, _| term.adopt_chain_tower(base))
     }

@@ -166,3 +166,15 @@ fn what_a_person_gives_up_is_never_voted_on_again() {
     open(&kv, 3).forget_tower(40, None, &note).unwrap();
     assert!(next.record_votes(decision(&[Skip { slot: 42 }], 0)).is_ok());
 }
+
+#[test]
+fn the_chains_tower_replaces_an_outdated_one_whose_lockouts_still_bind() {
+    use crate::testing::{TestSigner, vote};
+    let mut store = super::tests::owner(&SharedKv::new(), 1, &[1, 2, 3, 4, 5]);
+    let on_chain = tandem_fence::tower::decision::Tower { votes: vec![(9, 1)], root: None };
+    store.adopt_chain_tower(on_chain.clone()).unwrap();
+    let mut record = |slot| store.record(vote(&on_chain, slot, 0), &TestSigner::new()).map(drop);
+    assert!(format!("{:?}", record(33)).contains("LockedOut"), "the vote for slot 1 has five confirmations");
+    record(34).unwrap();
+    assert!(record(35).is_err(), "the stored tower counts again");
+}

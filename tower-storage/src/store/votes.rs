@@ -45,6 +45,15 @@ impl VoteStore {
         self.as_owner(|term, client| term.open_history(client, floor)).map(StoredHistory::of)
     }
 
+    /// Loads a vote history that may lack votes up to `floor`, and forbids those slots. Its last vote stays as it is,
+    /// so the history still counts as outdated if this takeover fails.
+    pub fn open_history_after(&mut self, floor: Slot) -> Result<StoredHistory, RecordError> {
+        if self.open_history(floor)?.closed < floor {
+            self.import_votes(floor, &[])?;
+        }
+        self.open_history(floor)
+    }
+
     /// Adds votes that other software has cast in one write, and forbids new votes up to `root`.
     pub fn import_votes(&mut self, root: Slot, cast: &[Vote]) -> Result<(), RecordError> {
         let root = root.max(self.close_accepted_slots());

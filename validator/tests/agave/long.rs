@@ -6,6 +6,7 @@ mod crowd;
 mod following;
 mod forwarding;
 mod hard_fork;
+mod lost_machine;
 mod migration;
 mod rpc;
 mod snapshots;

@@ -1,5 +1,7 @@
 //! Switches one identity between two machines with file stores, by the script that operators use with agave.
 
+mod lost_machine;
+
 use {
     crate::VALIDATOR,
     serde_json::{Value, json},
@@ -95,7 +97,7 @@ fn switch_back_and_forth(spec: ClusterSpec) -> Result<(), Failure> {
     wait_for_votes(&mut cluster, "a")?;
     assert_refused(&mut cluster, "b", &["older than the chain", "copy its file again"]);
     cluster.text("b", &format!("vote-history import {}", file(&cluster, "b").display()))?;
-    assert_refused(&mut cluster, "b", &["older than the chain", "copy its vote history or tower file"]);
+    assert_refused(&mut cluster, "b", &["older than the chain", "copy vote_history-"]);
     switch(&mut cluster, "a", "b")?;
     wait_until_file_is_gone(&mut cluster, "a")?;
     cluster.until("doctor sees the other machine's votes on the chain", |cluster| {

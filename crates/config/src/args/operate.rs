@@ -41,8 +41,8 @@ pub struct SetIdentityArgs {
     #[arg(long)]
     pub require_tower: bool,
 
-    /// Take over although neither the vote store nor the ledger folder has a vote history. The node first waits, as
-    /// with --adopt-chain-tower
+    /// Take over although the vote history is missing, or a file store is older than the chain. The node first waits,
+    /// as with --adopt-chain-tower
     #[arg(long)]
     pub do_not_require_vote_history: bool,
 

@@ -33,7 +33,8 @@ pub struct RunArgs {
     pub identity: Option<PathBuf>,
 
     /// Vote account, as an address or a keypair file. Without it, this node never votes or produces blocks. The node
-    /// waits for an account that does not exist yet. A primary exits with status 5 if the account has another identity
+    /// waits for an account that does not exist yet. If the account has another identity, the node stands by, but a
+    /// primary with etcd exits with status 5
     #[arg(long, value_name = "ADDRESS", help_heading = IDENTITY)]
     pub vote_account: Option<String>,
 
@@ -206,7 +207,8 @@ pub struct RunArgs {
     #[arg(long, help_heading = VOTE_STORE)]
     pub adopt_chain_tower: bool,
 
-    /// Act as --adopt-chain-tower if neither the vote store nor the ledger folder has a usable vote history
+    /// Act as --adopt-chain-tower if neither the vote store nor the ledger folder has a usable vote history. On
+    /// a spare, this applies to every `set-identity`
     #[arg(long, help_heading = VOTE_STORE)]
     pub do_not_require_vote_history: bool,
 

@@ -38,7 +38,7 @@ impl RoleDriver {
                     Some(keypair) => {
                         self.keyring.stand_by_as(keypair);
                     }
-                    None => self.keyring.gossip_as_standby(),
+                    None => self.keyring.stand_by_as_first(&key),
                 }
             }
         }

@@ -10,7 +10,7 @@ use {
         proofs::{RecordPosition, RecordedTowerVote},
         tower::{
             StoredTower, TowerSigner,
-            check::{check, well_formed},
+            check::{check, check_lockouts, well_formed},
             decision::{Tower, TowerVoteDecision},
         },
     },
@@ -31,14 +31,17 @@ impl OwnedTerm {
     ) -> Result<RecordedTowerVote, RecordError> {
         self.check_voter(decision.identity, decision.vote_account)?;
         self.check_voter(signer.identity(), decision.vote_account)?;
-        let tower = self.tower.as_ref();
+        // The chain's tower replaces an older stored one, whose lockouts still bind.
+        let outdated = self.tower.as_ref().filter(|tower| tower.last_slot() < self.base.last_slot());
+        outdated.map_or(Ok(()), |outdated| check_lockouts(outdated.tower(), &decision))?;
+        let tower = self.tower.as_ref().filter(|_| outdated.is_none());
         check(tower.map_or(&self.base, StoredTower::tower), tower.and_then(StoredTower::last_vote), &decision)?;
         let next = StoredTower::of_decision(&decision, tower, signer);
         let at = self.write_tower(client, next.ok_or(RecordError::NoKey { identity: decision.identity })?)?;
         Ok(RecordedTowerVote { decision, at })
     }
 
-    /// Sets the on-chain tower that the first vote is checked against, if the vote store has no tower.
+    /// Sets the on-chain tower that the first vote is checked against, if the vote store has no newer one.
     pub fn adopt_chain_tower(&mut self, base: Tower) -> Result<(), RecordError> {
         well_formed(&base)?;
         self.base = base;

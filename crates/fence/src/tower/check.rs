@@ -81,12 +81,9 @@ pub fn well_formed(tower: &Tower) -> Result<(), Violation> {
     Ok(())
 }
 
-fn check_vote(recorded: &Tower, decision: &TowerVoteDecision) -> Result<(), Violation> {
+/// Checks that a new vote keeps, roots or outlasts each vote of `recorded`.
+pub fn check_lockouts(recorded: &Tower, decision: &TowerVoteDecision) -> Result<(), Violation> {
     let (slot, new) = (decision.slot, &decision.tower);
-    if let Some(last) = recorded.last_slot().filter(|last| slot <= *last) {
-        return Err(Violation::NotNewer { slot, last });
-    }
-    // The exact comparison below also catches a broken lockout, but this rule matters most and gets its own error.
     for &(by, count) in &recorded.votes {
         let kept = new.votes.iter().any(|(kept, _)| *kept == by);
         let rooted = new.root.is_some_and(|root| by <= root);
@@ -95,6 +92,16 @@ fn check_vote(recorded: &Tower, decision: &TowerVoteDecision) -> Result<(), Viol
             return Err(Violation::LockedOut { slot, by, until });
         }
     }
+    Ok(())
+}
+
+fn check_vote(recorded: &Tower, decision: &TowerVoteDecision) -> Result<(), Violation> {
+    let (slot, new) = (decision.slot, &decision.tower);
+    if let Some(last) = recorded.last_slot().filter(|last| slot <= *last) {
+        return Err(Violation::NotNewer { slot, last });
+    }
+    // The exact comparison below also catches a broken lockout, but this rule matters most and gets its own error.
+    check_lockouts(recorded, decision)?;
     let recorded_before = |slot: &Slot| recorded.votes.iter().any(|(recorded, _)| recorded == slot);
     if let Some((never, _)) = new.votes.iter().find(|(other, _)| *other != slot && !recorded_before(other)) {
         return Err(Violation::NeverRecorded(*never));

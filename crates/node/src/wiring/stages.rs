@@ -156,7 +156,7 @@ impl Parts<'_> {
             keys,
             instance,
             is_shared: self.has_shared_store(),
-            is_primary: role.configured == role_config::ConfiguredRole::Primary,
+            started_as: identity.filter(|_| role.configured == role_config::ConfiguredRole::Primary),
             adopts: config.roles.adopt_chain_tower,
         };
         let store = StoreStage::new(StoreOut::of(writers), inbox, setup)?;

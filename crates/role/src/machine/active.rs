@@ -21,8 +21,8 @@ pub(super) struct ActiveOwner {
 pub(super) enum StopCause {
     /// The voter cannot use its vote history.
     History(String),
-    /// Another process has voted for this slot.
-    Twin { slot: Slot, has_voter_stopped: bool },
+    /// Another process has voted for this slot. The flag says whether our voter has stopped for that.
+    Twin(Slot, bool),
 }
 
 impl Machine {
@@ -83,11 +83,11 @@ impl Machine {
         let is_confirmed = self.role() == RoleState::Active && self.confirm_term(facts);
         let (true, State::Active(active)) = (is_confirmed, &mut self.state) else { return };
         match active.doubt.take() {
-            Some(StopCause::History(why)) => return self.stop_at_once(Loss::Quarantined, &format!("{why}; {RECOVER}")),
-            Some(StopCause::Twin { slot, has_voter_stopped }) if has_voter_stopped || facts.last_vote < Some(slot) => {
-                return self.stop_at_once(Loss::Twin, &twin::with_remedy(&twin::voted(slot)));
+            Some(StopCause::History(why)) => return self.stop_at_once(ExitStatus::Refused, &(why + "; " + RECOVER)),
+            Some(StopCause::Twin(slot, has_voter_stopped)) if has_voter_stopped || facts.last_vote < Some(slot) => {
+                return self.yield_to_twin(&twin::voted(slot));
             }
-            Some(StopCause::Twin { slot, .. }) => self.raise_alarm(slot),
+            Some(StopCause::Twin(slot, _)) => self.raise_alarm(slot),
             None => {}
         }
         let State::Active(active) = &mut self.state else { return };
@@ -102,7 +102,7 @@ impl Machine {
         let State::Active(active) = &mut self.state else { return };
         let doubt = match active.doubt.take() {
             Some(StopCause::History(reason)) => reason,
-            Some(StopCause::Twin { slot, .. }) => twin::voted(slot),
+            Some(StopCause::Twin(slot, _)) => twin::voted(slot),
             None => {
                 let reason =
                     format!("this node is ACTIVE as far as it knows, but the store does not confirm it: {error}");
@@ -110,7 +110,7 @@ impl Machine {
                 return self.answer_takeover(Err(RefusalKind::StoreUnavailable.because(reason, remedy)));
             }
         };
-        self.stop_at_once(Loss::StoreLost, &format!("{doubt}, and the store does not tell why: {error}"));
+        self.stop_at_once(ExitStatus::StoreLost, &format!("{doubt}, and the store does not tell why: {error}"));
     }
 }
 

@@ -25,7 +25,7 @@ impl Machine {
             (State::Takeover(_), _) => {
                 let reason = format!("another machine claimed before this one was ready: {by}");
                 self.answer_takeover(Err(RefusalKind::TakenMeanwhile.because(reason, step_down::ASK_AGAIN)));
-                self.stop_at_once(Loss::Fenced, by);
+                self.stop_at_once(ExitStatus::Fenced, by);
             }
             (State::Active(active), Some((record, cause))) => {
                 let (last_vote, watched_until) = (active.last_vote, self.now + self.config.takeover_deadline);
@@ -36,7 +36,7 @@ impl Machine {
             (State::StepDown(down), Some(_)) => down.is_handed_over = true,
             // Writes that were in flight at the handover are refused one after the other.
             (State::StepDown(down), None) if down.is_handed_over && record.is_none() => {}
-            _ => self.stop_at_once(Loss::Fenced, by),
+            _ => self.stop_at_once(ExitStatus::Fenced, by),
         }
     }
 

@@ -72,6 +72,7 @@ impl Machine {
     /// Returns what in the store forbids a claim. `voted` is the newest vote that was known before the read.
     pub fn store_objection(&self, facts: &StoreFacts, node: &Candidate, voted: Option<Slot>) -> Option<RoleRefusal> {
         let is_unused = !facts.has_record && !facts.has_earlier_chain;
+        let has_history = facts.has_record && facts.last_vote >= voted;
         if let Err(reason) = &facts.directives {
             return Some(RefusalKind::WrongStore.because(reason, "nothing was claimed"));
         } else if self.requires_tower() && is_unused && self.file_objection(facts).is_none() {
@@ -79,7 +80,7 @@ impl Machine {
             return Some(RefusalKind::TowerMissing.because(reason, COPY_HISTORY));
         } else if let Some(objection) = self.history_objection(facts, voted) {
             return Some(objection);
-        } else if let Some(reason) = self.unknown_history().filter(|_| !facts.has_record) {
+        } else if let Some(reason) = self.unknown_history().filter(|_| !has_history) {
             return Some(RefusalKind::NoRecord.because(reason, LISTEN));
         }
         // If an epoch's first slots are skipped, the votes reach that epoch before the tip does.
@@ -102,35 +103,33 @@ impl Machine {
         let (reason, remedy) = match &facts.file {
             _ if facts.is_sealed => (facts.seal_reason(), "nothing was claimed"),
             FileFacts::Nothing | FileFacts::Adds { .. } => return None,
-            FileFacts::Outdated(_) if !facts.has_record && self.may_adopt() => return None,
+            FileFacts::Outdated(_) if self.may_adopt(facts.has_record) => return None,
             FileFacts::Outdated(reason) | FileFacts::Unusable(reason) => (reason.as_str(), COPY_AGAIN),
         };
         Some(RefusalKind::Quarantined.because(reason, remedy))
     }
 
-    /// Returns true if the operator allows a claim without a vote history, although the identity has voted.
-    fn may_adopt(&self) -> bool {
-        let is_asked = self.commands.takeover.is_some_and(|request| request.may_adopt);
-        self.config.adopt_chain_tower || self.store.seen.is_loss_accepted || is_asked
+    /// Returns true if the operator allows a claim although votes may be missing. A file store falls behind whenever
+    /// another machine votes, so it is excused like an empty one. etcd falls behind only by losing data.
+    fn may_adopt(&self, has_record: bool) -> bool {
+        let is_asked = self.config.adopt_chain_tower || self.commands.takeover.is_some_and(|it| it.may_adopt);
+        let may_be_outdated = self.config.store_is_exclusive && !self.requires_tower();
+        if has_record { is_asked && may_be_outdated } else { is_asked || self.store.seen.is_loss_accepted }
     }
 
     /// Returns an objection unless the store's `last` vote covers the newest one that is `known` from anywhere (I6).
     pub(super) fn lost_votes(&self, has_record: bool, last: Option<Slot>, known: Option<Slot>) -> Option<RoleRefusal> {
-        let reason = if has_record {
-            let slot = known.filter(|_| last < known)?;
-            let found = last.map_or("has no vote".to_string(), |vote| format!("ends with slot {vote}"));
-            format!(
-                "the store's tower {found}, but this identity has voted for slot {slot}: the store is older than \
-                 the chain"
-            )
-        } else if let Some(slot) = self.store.seen.last_vote {
-            format!("the store has lost its tower: one whose last vote was for slot {slot} was there before")
-        } else {
-            // An empty store for an identity that has voted is new, lost or wrong. Only an operator knows which.
-            let reason = format!("the store has no record, but this identity has voted up to slot {}", known?);
-            return (!self.may_adopt()).then(|| RefusalKind::Quarantined.because(reason, ADOPT));
+        let seen = self.store.seen.last_vote;
+        let known = if has_record { known } else { seen.or(known) };
+        let slot = known.filter(|_| last < known && (last < seen || !self.may_adopt(has_record)))?;
+        let found = last.map_or("has no vote".to_string(), |vote| format!("ends with slot {vote}"));
+        let reason = match (has_record, seen) {
+            (true, _) => format!("the store is older than the chain: it {found}, and this identity voted for {slot}"),
+            (false, Some(_)) => format!("the store has lost its tower, whose last vote was for slot {slot}"),
+            (false, None) => format!("the store has no record, but this identity has voted up to slot {slot}"),
         };
-        Some(RefusalKind::Quarantined.because(reason, BRING_NEWER))
+        let is_damaged = last < seen || has_record && !self.config.store_is_exclusive;
+        Some(RefusalKind::Quarantined.because(reason, if is_damaged { BRING_NEWER } else { ADOPT }))
     }
 
     /// Returns why the cluster cannot stand in for a missing vote history. A cluster that waits for this identity looks
@@ -173,12 +172,12 @@ const COPY_HISTORY: &str = "copy its vote history or tower file into the ledger 
     import`), or leave --require-tower out; nothing was claimed";
 
 const COPY_AGAIN: &str = "stop the votes of the machine that voted last, copy its file again, and repeat \
-    set-identity; if that file is lost, remove this copy and see `failover recover`; nothing was claimed";
+    set-identity; if that file is lost, remove this copy first; nothing was claimed";
 
 const ADOPT: &str = "copy vote_history-<identity>.bin (tower-1_9-<identity>.bin under Tower BFT) from the machine \
     that voted last into the ledger folder, use `validator vote-history import`, or point this node at the right store; \
-    if there is no such file, start once with --adopt-chain-tower; if this store has lost the votes, see `failover \
-    recover`; nothing was claimed";
+    if there is no such file, make sure that machine stays off, and add --do-not-require-vote-history or start once \
+    with --adopt-chain-tower; if this store has lost the votes, see `failover recover`; nothing was claimed";
 
 const BRING_NEWER: &str = "if another validator voted last, copy its vote history or tower file into the ledger folder \
     and repeat set-identity; otherwise `failover recover` shows the slot from which voting is safe again";

@@ -20,9 +20,14 @@ impl Machine {
     /// Returns the quarantine that an operator must hear of. A hot spare's own store is always behind the chain while
     /// the other machine votes, and that is no fault: the vote history arrives with the switch.
     pub fn reported_quarantine(&self) -> Option<&str> {
-        let is_spare = self.config.role == ConfiguredRole::Secondary || self.commands.has_stepped_down;
-        let is_expected = is_spare && self.config.store_is_exclusive && self.store.quarantine.as_ref()?.is_behind_chain;
+        let is_expected = self.is_spare() && self.store.quarantine.as_ref()?.is_behind_chain;
         self.quarantine().filter(|_| !is_expected)
+    }
+
+    /// Returns true if this node has a file store, and stands by under an unstaked key while another machine votes.
+    pub(super) fn is_spare(&self) -> bool {
+        let is_secondary = self.config.role == ConfiguredRole::Secondary;
+        self.config.store_is_exclusive && (is_secondary || self.commands.has_stepped_down)
     }
 
     /// Judges each read, so that a standby finds a damaged store before anybody needs it.
@@ -42,7 +47,7 @@ impl Machine {
         (self.store.is_reading, self.store.facts) = (false, None);
         self.fail_attempt(RefusalKind::Quarantined.because(reason, RECOVER));
         self.cancel_takeover(RefusalKind::Quarantined.because(reason, RECOVER));
-        self.stop_at_once(Loss::Quarantined, &format!("{reason}; {RECOVER}"));
+        self.stop_at_once(ExitStatus::Refused, &format!("{reason}; {RECOVER}"));
     }
 
     /// Notes where the cluster was when the quarantine began. A node that is far behind cannot tell that yet.

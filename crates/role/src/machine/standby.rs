@@ -30,12 +30,18 @@ impl Machine {
             return;
         }
         if let Some(objection) = self.node_objection(&identity, &candidate) {
+            // An account that does not exist can still be created, so the node waits for it.
+            let exists = candidate.vote_account_node.and(candidate.node_at_tip).is_some();
+            let is_anothers = must_report && exists && !candidate.names(&identity);
+            if is_anothers && self.config.store_is_exclusive {
+                (self.config.role, self.is_starting) = (ConfiguredRole::Secondary, false);
+                self.standby_identity = identity;
+                self.out.push(Effect::SwitchNodeIdentity(NodeIdentity::StandbyAs(identity)));
+                self.log_once(&format!("{}, so this node is a spare until set-identity", objection.reason));
+                return self.follow_vote_account();
+            }
             self.log_once(&objection.to_string());
-            // An account that does not exist can still be created. One that belongs to another identity is a mistake.
-            if must_report
-                && candidate.vote_account_node.and(candidate.node_at_tip).is_some()
-                && !candidate.names(&identity)
-            {
+            if is_anothers {
                 self.exit_now(ExitStatus::Refused, objection.to_string());
             }
             return;

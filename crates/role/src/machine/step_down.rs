@@ -50,15 +50,6 @@ impl End {
     }
 }
 
-/// The reason why an owner stops at once.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Loss {
-    Fenced,
-    StoreLost,
-    Quarantined,
-    Twin,
-}
-
 impl Machine {
     /// Returns a step-down that begins in LOCKED. An owner that has not signed has nothing to halt, and never exits.
     fn new_step_down(&self, end: End, cause: ReleaseCause, refusal: RoleRefusal) -> StepDown {
@@ -112,14 +103,13 @@ impl Machine {
     }
 
     /// Locks the keys before anything else. The identity is lost or cannot be written, so nothing is released.
-    pub(super) fn stop_at_once(&mut self, loss: Loss, reason: &str) {
+    pub(super) fn stop_at_once(&mut self, status: ExitStatus, reason: &str) {
         // An owner that was already stepping down keeps its cause and its end.
         if let State::Takeover(_) | State::Active(_) = self.state {
-            let (choice, status, interruption) = match loss {
-                Loss::Fenced => (self.config.on_identity_loss, ExitStatus::Fenced, Interruption::Stopped),
-                Loss::StoreLost => (self.config.on_store_loss, ExitStatus::StoreLost, Interruption::StoreLost),
-                Loss::Quarantined => (self.config.on_store_loss, ExitStatus::Refused, Interruption::Stopped),
-                Loss::Twin => (self.config.on_identity_loss, ExitStatus::Twin, Interruption::Stopped),
+            let (choice, interruption) = match status {
+                ExitStatus::Fenced | ExitStatus::Twin => (self.config.on_identity_loss, Interruption::Stopped),
+                ExitStatus::StoreLost => (self.config.on_store_loss, Interruption::StoreLost),
+                _quarantined => (self.config.on_store_loss, Interruption::Stopped),
             };
             let refusal = RefusalKind::TakenMeanwhile.because(reason, ASK_AGAIN);
             let down = self.new_step_down(End::after_loss(choice, status, reason), ReleaseCause::Failure, refusal);

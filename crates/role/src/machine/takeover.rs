@@ -21,8 +21,8 @@ pub(super) struct Takeover {
     hold_until: Slot,
     /// No earlier owner can have voted for a later slot.
     earlier_votes_until: Slot,
-    /// Whether nobody can have voted before.
-    is_new_cluster: bool,
+    /// The last slot in which a vote may exist that no history has, unless the cluster is new.
+    unknown_votes_until: Option<Slot>,
     is_last_vote_replayed: bool,
     /// From this slot on, no lockout of the adopted tower binds.
     lockouts_end: Slot,
@@ -40,13 +40,8 @@ impl Takeover {
         tip < self.hold_until || self.replay_until.is_none() && !self.is_last_vote_replayed && tip < self.lockouts_end
     }
 
-    /// Returns the last slot in which a vote may exist that no history has.
-    fn unknown_votes_until(&self) -> Option<Slot> {
-        (!self.is_new_cluster).then_some(self.earlier_votes_until)
-    }
-
     fn adopt(&self) -> Effect {
-        Effect::Adopt { term: self.term, source: self.source, outlives: self.unknown_votes_until() }
+        Effect::Adopt { term: self.term, source: self.source, outlives: self.unknown_votes_until }
     }
 }
 
@@ -73,9 +68,11 @@ impl Machine {
             _ => return,
         };
         // Nobody can record a vote after the claim, so the claim must also cover the votes that were heard meanwhile.
-        let lost = self.lost_votes(claim.has_record, claim.last_vote, self.newest_known_vote());
-        let unknown = self.unknown_history().filter(|_| !claim.has_record);
-        let takeover = self.new_takeover(&attempt, claim);
+        let known_vote = self.newest_known_vote();
+        let lost = self.lost_votes(claim.has_record, claim.last_vote, known_vote);
+        let has_history = claim.has_record && (claim.last_vote >= known_vote || !self.config.store_is_exclusive);
+        let unknown = self.unknown_history().filter(|_| !has_history);
+        let takeover = self.new_takeover(&attempt, claim, has_history);
         let (adopt, why) = (takeover.adopt(), attempt.reason.map_or("set-identity", Reason::text));
         (self.is_starting, self.store.successor, self.store.facts) = (false, None, None);
         self.store.logged.clear();
@@ -87,10 +84,10 @@ impl Machine {
         }
     }
 
-    fn new_takeover(&self, attempt: &Attempt, claim: &ClaimFacts) -> Takeover {
+    fn new_takeover(&self, attempt: &Attempt, claim: &ClaimFacts, has_history: bool) -> Takeover {
         // A store whose loss was accepted may have held votes that this node has never heard of.
         let may_have_voted = self.newest_public_vote().is_some() || self.store.seen.is_loss_accepted;
-        let source = match (claim.has_record, may_have_voted) {
+        let source = match (has_history, may_have_voted) {
             (true, _) => TowerSource::Store,
             (false, true) => TowerSource::Chain,
             (false, false) => TowerSource::Fresh,
@@ -98,9 +95,14 @@ impl Machine {
         let is_new_cluster = source == TowerSource::Fresh && self.is_new_cluster();
         let (near, listen) = (self.config.caught_up_slots_max, self.config.listen_slots);
         let behind = self.chain.slots_behind.min(near);
+        let earlier_votes_until = self.chain.tip.saturating_add(behind + near);
+        let listened = self.highest_tip.saturating_add(behind.min(listen) + listen);
+        let quiet_until = self.newest_public_vote().unwrap_or(self.highest_tip).saturating_add(self.hold_slots());
         let hold_until = match source {
+            // A spare has listened since the last vote. An unseen Tower vote can be as new as the claim.
+            TowerSource::Chain if self.is_spare() && self.chain.under_alpenglow => quiet_until.max(listened),
             TowerSource::Chain => self.highest_tip.saturating_add(self.hold_slots()),
-            TowerSource::Fresh if !is_new_cluster => self.highest_tip.saturating_add(behind.min(listen) + listen),
+            TowerSource::Fresh if !is_new_cluster => listened,
             TowerSource::Store | TowerSource::Fresh => 0,
         };
         Takeover {
@@ -110,8 +112,8 @@ impl Machine {
             leads_after: claim.watermark.filter(|_| attempt.is_handover),
             source,
             hold_until,
-            earlier_votes_until: self.chain.tip.saturating_add(behind + near),
-            is_new_cluster,
+            earlier_votes_until,
+            unknown_votes_until: (!is_new_cluster).then_some(earlier_votes_until),
             is_last_vote_replayed: false,
             lockouts_end: 0,
             replay_until: None,
@@ -125,7 +127,7 @@ impl Machine {
     /// end. Alpenglow has none, so there it only listens for a duplicate instance.
     pub fn hold_slots(&self) -> u64 {
         let config = &self.config;
-        let gossip_delay = if config.store_is_exclusive { SAME_IDENTITY_SLOTS } else { 0 };
+        let gossip_delay = if config.store_is_exclusive && !self.is_spare() { SAME_IDENTITY_SLOTS } else { 0 };
         match self.chain.under_alpenglow {
             true => 2 * config.caught_up_slots_max + config.listen_slots + gossip_delay,
             false => config.chain_tower_hold_slots,
@@ -222,7 +224,7 @@ impl Machine {
         // The first vote can be for the tip, so only the slots in between are missed.
         let slots_missed = last_vote.map_or(0, |vote| self.chain.tip.saturating_sub(vote).saturating_sub(1));
         let report = HandoverReport { role: RoleState::Active, slots_missed, ..self.report(last_vote) };
-        let inherited_until = last_vote.max(takeover.unknown_votes_until().filter(|_| source == TowerSource::Chain));
+        let inherited_until = last_vote.max(takeover.unknown_votes_until.filter(|_| source == TowerSource::Chain));
         self.last_takeover = Some(report.clone());
         let active = ActiveOwner { term, last_vote, inherited_until, ..ActiveOwner::default() };
         self.enter(State::Active(active), "votes and leads from now on");
@@ -235,6 +237,6 @@ impl Machine {
 const AWAIT_FINALITY: &str = "ask again once others finalize blocks; if the cluster waits for this identity, see \
                               `failover recover`; the identity was given back";
 
-/// A node with a file store is in gossip under the staked identity from its start, and takes a duplicate instance's
+/// A primary with a file store is in gossip under the staked identity from its start, and takes a duplicate instance's
 /// blocks away. Peers tell the two apart within about fifteen slots, or twice as many on a busy machine.
 const SAME_IDENTITY_SLOTS: u64 = 64;

@@ -4,7 +4,7 @@
 //! A node with a file store cannot tell who is right, and exits as agave does. With etcd the rightful owner raises an
 //! alarm and goes on, unless the twin is ahead of the store: then its next vote could contradict one of the twin's.
 
-use {super::*, active::StopCause};
+use {super::*, active::StopCause, takeover::Takeover};
 
 /// A vote that a new owner has seen before its first signature, and that is not in its vote history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -21,22 +21,15 @@ impl Machine {
                 self.check_foreign_vote(ForeignVote { is_after_claim: true, slot })
             }
             State::Active(active) if !has_voter_stopped && Some(slot) <= active.inherited_until => {}
-            State::Active(_) if self.config.store_is_exclusive => {
-                self.stop_at_once(Loss::Twin, &with_remedy(&voted(slot)))
-            }
-            State::Active(active) => {
-                let is_worse = match active.doubt {
-                    None => true,
-                    Some(StopCause::Twin { slot: known, has_voter_stopped: had }) => {
-                        slot > known || has_voter_stopped && !had
-                    }
-                    Some(StopCause::History(_)) => false,
-                };
-                if is_worse {
-                    active.doubt = Some(StopCause::Twin { slot, has_voter_stopped });
+            State::Active(_) if self.config.store_is_exclusive => self.yield_to_twin(&voted(slot)),
+            State::Active(active) => match active.doubt {
+                Some(StopCause::History(_)) => {}
+                Some(StopCause::Twin(known, had_stopped)) if slot <= known && (had_stopped || !has_voter_stopped) => {}
+                Some(StopCause::Twin(..)) | None => {
+                    active.doubt = Some(StopCause::Twin(slot, has_voter_stopped));
                     self.read_store();
                 }
-            }
+            },
             _ => {}
         }
     }
@@ -54,21 +47,16 @@ impl Machine {
     }
 
     pub(super) fn takeover_read(&mut self, facts: &StoreFacts) {
-        if let Some(vote) = self.unexplained_vote().filter(|_| self.confirm_term(facts)) {
+        let State::Takeover(Takeover { foreign_vote: Some(vote), .. }) = self.state else { return };
+        if self.confirm_term(facts) {
             self.yield_to(vote);
         }
     }
 
     pub(super) fn takeover_unavailable(&mut self, error: &str) {
-        if let Some(ForeignVote { slot, .. }) = self.unexplained_vote() {
-            let reason = format!("somebody has voted for slot {slot}, and the store does not tell who: {error}");
-            self.cancel_takeover(RefusalKind::TakenMeanwhile.because(reason, step_down::ASK_AGAIN));
-        }
-    }
-
-    fn unexplained_vote(&self) -> Option<ForeignVote> {
-        let State::Takeover(takeover) = &self.state else { return None };
-        takeover.foreign_vote
+        let State::Takeover(Takeover { foreign_vote: Some(vote), .. }) = self.state else { return };
+        let reason = format!("somebody has voted for slot {}, and the store does not tell who: {error}", vote.slot);
+        self.cancel_takeover(RefusalKind::TakenMeanwhile.because(reason, step_down::ASK_AGAIN));
     }
 
     fn yield_to(&mut self, ForeignVote { is_after_claim, slot }: ForeignVote) {
@@ -79,7 +67,10 @@ impl Machine {
         self.cancel_takeover(RefusalKind::Quarantined.because(reason, RECOVER));
     }
 
-    fn yield_to_twin(&mut self, evidence: &str) {
+    pub(super) fn yield_to_twin(&mut self, evidence: &str) {
+        if self.role() == RoleState::Active {
+            return self.stop_at_once(ExitStatus::Twin, &with_remedy(evidence));
+        }
         self.cancel_takeover(RefusalKind::Twin.because(evidence, REMEDY));
         let State::StepDown(down) = &mut self.state else { return };
         if self.config.store_is_exclusive {
@@ -111,8 +102,7 @@ impl Machine {
                 self.answer_takeover(Err(RefusalKind::Twin.because(evidence, REMEDY)));
                 self.exit_now(ExitStatus::Twin, with_remedy(evidence));
             }
-            State::Takeover(_) => self.yield_to_twin(evidence),
-            State::Active(_) => self.stop_at_once(Loss::Twin, &with_remedy(evidence)),
+            State::Takeover(_) | State::Active(_) => self.yield_to_twin(evidence),
             _ => {}
         }
     }

@@ -208,14 +208,14 @@ fn vote_accounts_that_are_not_ours() {
     tandem_identity::write_keypair_file(&Keypair::new_from_array([9; 32]), &bench.path("second.json")).unwrap();
     let (identity, second) = (pubkey(&bench, "i.json"), pubkey(&bench, "second.json"));
     // A running node checks the identity at its root, because it may have changed since the genesis.
-    let output = ends(bench.validator("-i @second.json"));
-    let error = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(REFUSED), "{error}");
-    let last = error.lines().last().unwrap_or_default();
-    assert!(last.starts_with("error: "), "{error}");
-    for part in [&pubkey(&bench, "v.json"), &identity, &second, "--no-check-vote-account"] {
-        assert!(last.contains(part), "{last:?} lacks {part:?}");
+    let mut node = bench.start("-i @second.json");
+    node.wait_until("it is a spare", || bench.status().is_some_and(|it| it.pair_identity.as_ref() == Some(&identity)));
+    let log = node.log();
+    let line = log.lines().find(|line| line.contains("this node is a spare")).unwrap();
+    for part in [&pubkey(&bench, "v.json"), &identity, &second] {
+        assert!(line.contains(part), "{line:?} lacks {part:?}");
     }
+    node.kill();
     refuses(&bench, "--vote-account @none.json", USAGE, &["none.json", "keypair file"]);
     refuses(&bench, "--vote-account @i.json", USAGE, &["--vote-account", "identity itself"]);
 }

@@ -125,7 +125,7 @@ impl Rig {
             },
             slot: 0,
         }));
-        rig.send(VotingInput::OpenHistory { term, floor: 0 });
+        rig.send(VotingInput::OpenHistory { term, floor: 0, lacks_votes: false });
         rig.send(VotingInput::Store(StoreCommand::Resume { permit: keyring.unlock(term) }));
         rig.finish_all();
         rig

@@ -36,8 +36,8 @@ pub struct FileSetup {
     pub instance: InstanceId,
     /// Whether the vote store is etcd, which both machines share.
     pub is_shared: bool,
-    /// Whether the node was started with the staked identity.
-    pub is_primary: bool,
+    /// The identity that the node was started with, unless it was started as a secondary.
+    pub started_as: Option<Pubkey>,
     /// Whether the operator has passed `--adopt-chain-tower`.
     pub adopts: bool,
 }
@@ -224,7 +224,7 @@ impl LedgerFiles {
             Ok(bytes) => self.setup.judge.verdict(store, &snapshot, bytes.clone()).map_err(unreadable)?,
             Err(error) => Verdict::Bad(error.to_string()),
         };
-        let is_starting = self.setup.is_primary && !self.has_claimed;
+        let is_starting = self.setup.started_as == Some(store.identity()) && !self.has_claimed;
         let is_store_current = snapshot.record().is_some() && closed_or_voted(&snapshot) >= on_chain;
         let adopts = self.setup.adopts && snapshot.record().is_none();
         let reason = match verdict {

@@ -288,10 +288,15 @@ fn a_voter_reads_its_record_and_votes_when_it_may() {
     case.send(VotorInput::Frozen { block, parent, at: MonoTime::ZERO });
     assert!(case.voting.pop().is_none(), "it follows, and says nothing");
 
-    let takeover =
-        Takeover { term: Term(3), identity: leader().pubkey(), outlives: Some(50), tower: Default::default() };
+    let takeover = Takeover {
+        term: Term(3),
+        identity: leader().pubkey(),
+        outlives: Some(50),
+        lacks_votes: false,
+        tower: Default::default(),
+    };
     case.send_to_voter(VoterInput::Prepare(Box::new(takeover)));
-    let Some(VotingInput::OpenHistory { term: Term(3), floor }) = case.voting.pop() else { panic!("the record") };
+    let Some(VotingInput::OpenHistory { term: Term(3), floor, .. }) = case.voting.pop() else { panic!("the record") };
     assert!(floor >= 50, "what the last owner may have said is not said again");
     // A vote history exists, so the floor does not apply.
     let recorded = StoredHistory { closed: 0, newest: None, votes: vec![] };

@@ -6,9 +6,9 @@ use {
 #[test]
 fn a_vote_is_recorded_then_logged_then_counted() {
     let mut case = Case::active();
-    case.send(VotingInput::OpenHistory { term: Term(2), floor: 9 });
+    case.send(VotingInput::OpenHistory { term: Term(2), floor: 9, lacks_votes: false });
     assert!(case.voter.pop().is_none(), "an order for another claim");
-    case.send(VotingInput::OpenHistory { term: Term(1), floor: 3 });
+    case.send(VotingInput::OpenHistory { term: Term(1), floor: 3, lacks_votes: false });
     let Some(VoterInput::HistoryOpened { term: Term(1), recorded }) = case.voter.pop() else { panic!("the record") };
     assert_eq!(recorded, StoredHistory { closed: 3, newest: None, votes: vec![] });
 
@@ -31,4 +31,14 @@ fn a_vote_is_recorded_then_logged_then_counted() {
         log.iter().map(|record| (record.kind, &record.bytes)).collect::<Vec<_>>(),
         [(RecordKind::AlpenglowVote, &sent)]
     );
+}
+
+#[test]
+fn a_stored_history_is_closed_up_to_the_floor_only_if_it_lacks_votes() {
+    let mut case = Case::active();
+    for (floor, lacks_votes, closed) in [(3, false, 3), (50, false, 3), (50, true, 50), (20, true, 50)] {
+        case.send(VotingInput::OpenHistory { term: Term(1), floor, lacks_votes });
+        let Some(VoterInput::HistoryOpened { recorded, .. }) = case.voter.pop() else { panic!("the history") };
+        assert_eq!(recorded, StoredHistory { closed, newest: None, votes: vec![] });
+    }
 }
