@@ -128,6 +128,12 @@ impl StoreResult {
         }
     }
 
+    /// Returns whether this result allows signing a vote.
+    fn has_votes(&self) -> bool {
+        matches!(self, Self::TowerVote(Ok(_)))
+            || matches!(self, Self::Written { batch: Ok(batch), .. } if batch.votes.iter().any(Result::is_ok))
+    }
+
     /// Returns the term (period of owning the identity) in which the vote store accepted this write, if it did.
     pub fn written_term(&self) -> Option<Term> {
         match self {
@@ -190,6 +196,11 @@ impl StoreWorker {
         }
     }
 
+    /// Lets [`VoteFiles`] prepare for the next vote. Call it after passing a request's result on.
+    pub fn tidy_up(&mut self) {
+        self.files.iter_mut().for_each(|files| files.tidy_up());
+    }
+
     /// Performs a request, however long the vote store takes.
     pub fn perform(&mut self, request: StoreRequest) -> Result<StoreResult, Failure> {
         let StoreRequest { returned_claims, task } = request;
@@ -205,11 +216,8 @@ impl StoreWorker {
             Task::OpenHistory { term, floor, lacks_votes } => self.open_history(term, floor, lacks_votes),
             Task::Command(command) => self.command(command),
         };
-        if let (StoreResult::Written { .. } | StoreResult::TowerVote(_), Some(open), Some(files)) =
-            (&result, &self.open, &mut self.files)
-            && open.store.term().is_some()
-        {
-            files.voted(&open.identity);
+        if let (true, Some(open), Some(files)) = (result.has_votes(), &self.open, &mut self.files) {
+            files.voted(&open.store);
         }
         self.keep()?;
         Ok(result)

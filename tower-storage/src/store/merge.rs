@@ -135,12 +135,24 @@ impl VoteStore {
             Some(Record::Tower(tower)) => Some(VoteFile::Tower(Box::new(tower.clone()))),
             Some(Record::Votes(_)) => {
                 let StoredHistory { closed: root, votes, .. } = self.inspect_history()?.unwrap_or_default();
-                let mut history = VoteHistory { node: self.keys.identity(), root, ..VoteHistory::default() };
-                for vote in votes {
-                    history.votes.entry(vote.slot()).or_default().push(vote);
-                }
-                Some(VoteFile::History(history))
+                Some(self.history_file(root, votes))
             }
         })
+    }
+
+    /// Returns the vote history or tower that this owner has just recorded, without reading the vote store.
+    pub fn recorded_file(&self) -> Option<VoteFile> {
+        match self.ownership.as_ref().ok()?.term.opened_history() {
+            Some(history) => Some(self.history_file(history.closed, history.open())),
+            None => self.tower().map(|tower| VoteFile::Tower(Box::new(tower.clone()))),
+        }
+    }
+
+    fn history_file(&self, root: Slot, votes: impl IntoIterator<Item = Vote>) -> VoteFile {
+        let mut history = VoteHistory { node: self.keys.identity(), root, ..VoteHistory::default() };
+        for vote in votes {
+            history.votes.entry(vote.slot()).or_default().push(vote);
+        }
+        VoteFile::History(history)
     }
 }

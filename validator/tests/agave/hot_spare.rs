@@ -25,8 +25,9 @@ pub const VOTER: &str = "voter";
 
 /// The operators' usual script for moving an identity. Arguments: the active machine's binary and ledger, the spare's
 /// binary and ledger, the tower or vote history file, and an extra `set-identity` flag. It sleeps before copying that
-/// file, because agave's `set-identity` returns before voting has stopped.
+/// file, because agave's `set-identity` returns before voting has stopped. Its first check is that of switching tools.
 const SCRIPT: &str = r#"set -e
+test -s "$2/$5"
 "$1" --ledger "$2" set-identity "keys/$2-identity.json"
 sleep 1
 cp "$2/$5" "$4/"

@@ -1,5 +1,6 @@
 //! Switches one identity between two machines with file stores, by the script that operators use with agave.
 
+mod current_file;
 mod lost_machine;
 
 use {
@@ -63,7 +64,8 @@ fn assert_refused(cluster: &mut Cluster, machine: &str, parts: &[&str]) {
 fn wait_for_votes(cluster: &mut Cluster, machine: &str) -> Result<(), Failure> {
     let tip = cluster.wait(machine, "become ACTIVE", active)?.tip;
     cluster.wait(machine, "voted", |status| status.last_vote > Some(tip + 16))?;
-    assert!(!file(cluster, machine).exists(), "a machine that votes has no file");
+    let has_file = fs::metadata(file(cluster, machine)).is_ok_and(|found| found.len() > 0);
+    assert_eq!(has_file, cluster.status(machine)?.store.starts_with("folder"), "only a file store keeps the file");
     Ok(())
 }
 
@@ -114,9 +116,9 @@ fn switch_back_and_forth(spec: ClusterSpec) -> Result<(), Failure> {
     assert!(cluster.text("b", &import)?.contains("nothing was written"));
     take_over(&mut cluster, "b", "--require-tower")?;
 
-    // A machine that dies leaves no file. Once it is back as a spare, the script's first line writes one.
+    // A power cut can leave an empty file. Once the machine is back as a spare, the script's first line writes one.
     cluster.kill("b");
-    assert!(!file(&cluster, "b").exists());
+    fs::write(file(&cluster, "b"), b"").unwrap();
     cluster.join("b")?;
     switch(&mut cluster, "b", "a")?;
     let logs = cluster.node("a").read_log() + &cluster.node("b").last_run_log();
@@ -141,11 +143,12 @@ fn bad_files_are_refused_and_a_failed_write_says_not_to_switch() -> Result<(), F
     wait_for_votes(&mut cluster, "a")?;
     cluster.text("a", &format!("{EXPORT} a/"))?;
     let outdated = fs::read(&of_a).unwrap();
-    wait_until_file_is_gone(&mut cluster, "a")?;
     wait_for_votes(&mut cluster, "a")?;
 
     // Root may write everywhere, but cannot replace a folder by a file.
-    fs::create_dir(&of_a).unwrap();
+    cluster.until("a folder is in the file's place", |_| Ok(fs::remove_file(&of_a).and(fs::create_dir(&of_a)).ok()))?;
+    let tip = cluster.status("a")?.tip;
+    cluster.wait("a", "voted without the file", |status| status.last_vote > Some(tip + 4))?;
     cluster.keypair("a-unstaked")?;
     for _attempt in 0..2 {
         let error = ["stopped voting", "cannot be written", "do not switch"];
@@ -222,6 +225,8 @@ fn a_pair_removes_the_file_at_a_later_term_and_only_warns_of_bad_ones() -> Resul
     let spec = spec.node(NodeSpec::voter("a", Stake::percent(10)).etcd()).node(NodeSpec::standby("b", "a").etcd());
     let mut cluster = spec.start()?;
     wait_for_votes(&mut cluster, "a")?;
+    fs::write(file(&cluster, "a"), b"copied in while it votes").unwrap();
+    wait_until_file_is_gone(&mut cluster, "a")?;
     step_down(&cluster, "a")?;
     fs::write(file(&cluster, "b"), b"damaged").unwrap();
     take_over(&mut cluster, "b", "--require-tower")?;
@@ -288,6 +293,6 @@ fn needs_agave_its_command_line_drives_the_node() -> Result<(), Failure> {
     assert!(file(&cluster, "a").is_file());
     cluster.wait("a", "caught up", |status| status.caught_up)?;
     agave(&cluster, "set-identity --require-tower keys/a-identity.json")?;
-    assert!(!file(&cluster, "a").exists() && active(&cluster.status("a")?));
+    assert!(file(&cluster, "a").is_file() && active(&cluster.status("a")?));
     cluster.finish()
 }

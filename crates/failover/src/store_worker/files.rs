@@ -15,11 +15,13 @@ pub trait VoteFiles: Send {
     fn inspect(&mut self, store: &mut VoteStore, snapshot: &StoreSnapshot) -> FileFacts;
     /// Returns whether the ledger folder has agave's vote history or tower file for `identity`.
     fn exists(&self, identity: &Pubkey) -> bool;
-    /// Merges agave's tower or vote history file into the vote store after a takeover, and deletes it before the first
-    /// vote. Returns the store's content if that has changed. After an error this node must not start voting.
+    /// Merges agave's tower or vote history file into the vote store after a takeover, and then sets that file
+    /// aside. Returns the store's content if that has changed. After an error this node must not start voting.
     fn claimed(&mut self, store: &mut VoteStore, tip: Slot) -> Result<Option<StoreSnapshot>, String>;
-    /// Notes that the vote store has recorded new votes of `identity`.
-    fn voted(&mut self, identity: &Pubkey);
+    /// Notes that the vote store has recorded new votes, which are not signed before this returns.
+    fn voted(&mut self, store: &VoteStore);
+    /// Does the work that no vote has to wait for.
+    fn tidy_up(&mut self);
     /// Notes that this process records no more votes, because it is about to release the identity or to exit.
     fn stopped_voting(&mut self, store: &mut VoteStore);
     /// Performs an operator's command on agave's vote file, and returns a callback that sends the reply.

@@ -118,6 +118,11 @@ impl OwnedTerm {
         self.history.iter_mut().flatten().for_each(|history| history.assume_voted(slot));
     }
 
+    /// Returns the vote history that the next vote is checked against, once `open_history` has allowed votes.
+    pub fn opened_history(&self) -> Option<&HistoryWindows> {
+        self.history.as_ref().ok()?.as_ref().filter(|_| self.is_history_open)
+    }
+
     fn history(&mut self, client: &Client) -> Result<Option<HistoryWindows>, RecordError> {
         self.history.clone().map_err(|damage| self.end(client, damage.into()))
     }

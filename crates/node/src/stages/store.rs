@@ -1,6 +1,7 @@
 //! The store stage reads and writes the vote store, using `crates/failover`, so that no other stage blocks on it.
 
 mod file_checker;
+mod file_io;
 mod vote_file;
 mod voted_blocks;
 
@@ -65,6 +66,7 @@ impl Stage for StoreStage {
             leading.bell.ring();
         }
         self.out.results.answer(VotingInput::Completed(Box::new(result)))?;
+        self.worker.tidy_up();
         Ok(Progress::Busy)
     }
 

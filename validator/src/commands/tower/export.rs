@@ -117,7 +117,9 @@ fn is_replaceable(path: &Path, own: &Path, store: &mut VoteStore, snapshot: &Sto
         Some(_) => history::read(path, identity).ok().flatten().map(VoteFile::History),
         None => read_file(path, identity).ok().map(|file| VoteFile::Tower(Box::new(file.tower))),
     };
-    file.is_some_and(|file| matches!(store.compare(snapshot, &file), Ok(Comparison::Same | Comparison::Older)))
+    // A validator that votes may have written the file since `snapshot` was read.
+    let Ok(snapshot) = store.read() else { return false };
+    file.is_some_and(|file| matches!(store.compare(&snapshot, &file), Ok(Comparison::Same | Comparison::Older)))
 }
 
 /// Fails if another identity signed the stored tower, because every validator would reject the exported file.

@@ -4,21 +4,25 @@
 //!   copied in ──► claim ──► merged ──► renamed to *.superseded ──► votes ──► written anew ──► release
 //! ```
 //!
-//! Each step is durable before the next one begins. So wherever the process dies, a file under agave's name has every
-//! vote that this machine has sent. The rules are in docs/failover.md, section 6.
+//! With a file store it is also replaced before each vote leaves. So wherever the process dies, a file under agave's
+//! name has every vote that this machine has sent. Only those replacements are not synced, so a power cut can leave a
+//! stale or empty file. The rules are in docs/failover.md, section 6.
 
 use {
-    super::file_checker::{FileChecker, Verdict},
+    super::{
+        file_checker::{FileChecker, Verdict},
+        file_io::{CurrentFile, read, set_aside, set_aside_unless_changed},
+    },
     std::{
-        fs, io,
+        io,
         path::{Path, PathBuf},
-        time::{Duration, Instant},
+        time::{Duration, Instant, SystemTime},
     },
     tandem_bls::history_file_name,
     tandem_coordination::facts::FileFacts,
     tandem_env::{
         exit::{Failure, Status},
-        sync_folder, wall_clock, write_durably,
+        wall_clock, write_durably,
     },
     tandem_failover::{FileCommand, FileWriteReport, VoteFiles},
     tandem_identity::VoteKeys,
@@ -52,8 +56,11 @@ pub struct LedgerFiles {
     /// The last warning logged about a vote file, kept so that a standby does not repeat it every second.
     noted: String,
     next_sweep: Instant,
+    started_at: SystemTime,
     /// Whether the previous check found a vote history or tower file in the ledger folder while this machine voted.
     has_stray_file: bool,
+    /// The files that an owner with a file store keeps current.
+    current: Vec<CurrentFile>,
 }
 
 /// Whether this machine still has to export its votes to agave's vote history or tower file.
@@ -66,11 +73,9 @@ enum PendingWrite {
     Write,
 }
 
-/// How often a voting machine looks for an agave vote history or tower file, which would go stale as it votes. The file
+/// How often an owner with etcd looks for an agave vote history or tower file, which would go stale as it votes. The file
 /// is removed only when seen twice, so that a backup script that has just exported it can move it away.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// The largest agave vote history or tower file that is read. A history reaches 20 MB after 1,000 unfinalized slots.
-const FILE_BYTES_MAX: u64 = 64 << 20;
 
 impl VoteFiles for LedgerFiles {
     fn inspect(&mut self, store: &mut VoteStore, snapshot: &StoreSnapshot) -> FileFacts {
@@ -115,16 +120,26 @@ impl VoteFiles for LedgerFiles {
             }
         }
         (self.duty, self.has_claimed, self.has_stray_file) = (PendingWrite::Write, true, false);
+        if !self.setup.is_shared {
+            let paths = self.paths(&store.identity(), self.setup.judge.is_alpenglow);
+            self.current = paths.into_iter().map(CurrentFile::new).collect();
+            // A store that lacks votes gets its file only with its first vote.
+            let snapshot = store.read().ok().filter(|it| closed_or_voted(it) >= self.setup.judge.vote_on_chain());
+            self.keep_current(snapshot.and_then(|snapshot| store.vote_file(&snapshot).ok()?));
+        }
         Ok(merged)
     }
 
-    fn voted(&mut self, identity: &Pubkey) {
+    fn voted(&mut self, store: &VoteStore) {
         let now = Instant::now();
-        if now < self.next_sweep {
+        if !self.setup.is_shared {
+            self.keep_current(store.recorded_file());
+            return tracing::debug!("agave's file took {} us", now.elapsed().as_micros());
+        } else if now < self.next_sweep {
             return;
         }
         self.next_sweep = now + SWEEP_EVERY;
-        let mut stray = self.paths(identity, self.setup.judge.is_alpenglow);
+        let mut stray = self.paths(&store.identity(), self.setup.judge.is_alpenglow);
         stray.retain(|path| path.is_file());
         if std::mem::replace(&mut self.has_stray_file, !stray.is_empty()) {
             self.has_stray_file = false;
@@ -132,7 +147,12 @@ impl VoteFiles for LedgerFiles {
         }
     }
 
+    fn tidy_up(&mut self) {
+        self.current.iter_mut().for_each(CurrentFile::prepare);
+    }
+
     fn stopped_voting(&mut self, store: &mut VoteStore) {
+        self.current.clear();
         self.last_leader_slot = store.watermark();
         // With etcd another machine may vote at once, and a machine that has exited could not remove the file then.
         if !self.setup.is_shared
@@ -174,7 +194,9 @@ impl LedgerFiles {
             last_leader_slot: None,
             noted: String::new(),
             next_sweep: Instant::now(),
+            started_at: SystemTime::now(),
             has_stray_file: false,
+            current: Vec::new(),
         }
     }
 
@@ -185,6 +207,24 @@ impl LedgerFiles {
         }
         let folders = [ledger].into_iter().chain(tower_folder.iter().filter(|folder| *folder != ledger));
         folders.map(|folder| folder.join(tower_file::file_name(identity))).collect()
+    }
+
+    /// Replaces agave's file. The vote is sent even if that fails, because the vote store has it.
+    fn keep_current(&mut self, file: Option<VoteFile>) {
+        let file = file.filter(|file| matches!(file, VoteFile::History(_)) == self.setup.judge.is_alpenglow);
+        let Some(bytes) = file.and_then(|file| self.encode(&file)) else { return };
+        let failures = Vec::from_iter(self.current.iter_mut().filter_map(|file| file.replace(&bytes).err()));
+        if !failures.is_empty() {
+            self.warn_once(failures.join("; "));
+        }
+    }
+
+    /// Returns the signed file, or `None` without the identity's keypair.
+    fn encode(&self, file: &VoteFile) -> Option<Vec<u8>> {
+        match file {
+            VoteFile::History(history) => self.setup.keys.sign_history(history),
+            VoteFile::Tower(tower) => Some(tower.bytes().to_vec()),
+        }
     }
 
     /// Returns whether another process owns the identity in etcd. A file vote store cannot have another live owner.
@@ -220,7 +260,12 @@ impl LedgerFiles {
         let on_chain = self.setup.judge.vote_on_chain();
         let unreadable = |error| FileFacts::Unusable(format!("{name} cannot be compared with the store: {error}"));
         let snapshot = store.read().map_err(unreadable)?;
+        let has_crashed = !self.setup.is_shared && snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
         let verdict = match &bytes {
+            // A power cut can lose the content of a file that was not synced. A younger one may be a copy in progress.
+            Ok(bytes) if has_crashed && bytes.iter().all(|byte| *byte == 0) && self.predates_start(path) => {
+                Verdict::Older
+            }
             Ok(bytes) => self.setup.judge.verdict(store, &snapshot, bytes.clone()).map_err(unreadable)?,
             Err(error) => Verdict::Bad(error.to_string()),
         };
@@ -262,6 +307,10 @@ impl LedgerFiles {
             other => other.map_err(|error| format!("the votes cannot be read for agave's file: {error}"))?,
         };
         self.update_duty(store.identity(), &snapshot);
+        if self.duty == PendingWrite::WriteIfAbsent {
+            // This sets the dead process's file aside if a power cut has left it stale.
+            self.inspect(store, &snapshot);
+        }
         let file = store.vote_file(&snapshot).map_err(|error| error.to_string())?;
         let Some(file) = file else { return Ok(None) };
         let paths = self.paths(&store.identity(), matches!(file, VoteFile::History(_)));
@@ -269,10 +318,7 @@ impl LedgerFiles {
             self.duty == PendingWrite::Write || self.duty == PendingWrite::WriteIfAbsent && !path.exists()
         };
         for path in paths.iter().filter(is_due) {
-            let bytes = match &file {
-                VoteFile::History(history) => self.setup.keys.sign_history(history),
-                VoteFile::Tower(tower) => Some(tower.bytes().to_vec()),
-            };
+            let bytes = self.encode(&file);
             let failed = |cause: String| format!("{} cannot be written: {cause}", path.display());
             let bytes = bytes.ok_or_else(|| failed("the identity's keypair is not on this node".to_owned()))?;
             if let Err(error) = write_durably(path, &bytes) {
@@ -322,6 +368,10 @@ impl LedgerFiles {
         released.map(|()| (Comparison::Adds, term)).map_err(Failure::refused)
     }
 
+    fn predates_start(&self, path: &Path) -> bool {
+        path.metadata().and_then(|found| found.modified()).is_ok_and(|at| at < self.started_at)
+    }
+
     fn warn_once(&mut self, note: String) {
         if self.noted != note {
             tracing::warn!("{note}");
@@ -333,35 +383,4 @@ impl LedgerFiles {
 /// Returns the highest slot for which the vote store has a vote, or forbids new ones.
 fn closed_or_voted(snapshot: &StoreSnapshot) -> Option<Slot> {
     snapshot.last_vote().max(snapshot.votes.map(|votes| votes.closed))
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    // Reading a named pipe would block the store worker.
-    if !fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
-    }
-    tandem_env::limits::read_file(path, FILE_BYTES_MAX)
-}
-
-/// Durably renames the vote file at `path` to `*.superseded`, if it exists.
-fn set_aside(path: &Path) -> Result<(), String> {
-    let aside = path.with_extension("bin.superseded");
-    let failed = |error: &dyn std::fmt::Display| format!("the outdated {} cannot be renamed: {error}", path.display());
-    if fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
-        return Ok(());
-    }
-    fs::rename(path, &aside).map_err(|error| failed(&error))?;
-    sync_folder(path.parent().unwrap_or(path)).map_err(|error| failed(&error))?;
-    tracing::info!("{} is renamed to *.superseded: it is outdated, or will be with the next vote", path.display());
-    Ok(())
-}
-
-/// Renames agave's vote file to `*.superseded`. Undoes that if it has changed since it was read as `judged`.
-fn set_aside_unless_changed(path: &Path, judged: &[u8]) -> Result<(), String> {
-    set_aside(path)?;
-    let aside = path.with_extension("bin.superseded");
-    if read(&aside).is_ok_and(|bytes| bytes != judged) && !path.exists() {
-        fs::rename(&aside, path).map_err(|error| format!("{} cannot be renamed back: {error}", aside.display()))?;
-    }
-    Ok(())
 }
