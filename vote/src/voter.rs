@@ -11,14 +11,14 @@
 use {
     crate::{
         AdoptedTower, ClockReadings, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock,
-        HoldReason, IgnoreReason, LastVote, Quarantine, TowerFault, TowerState, VoteTime,
+        HoldReason, IgnoreReason, LastVote, OurVote, Quarantine, TowerFault, TowerState, VoteTime,
         choice::{RootedSlots, newest_landed},
         info::{BlockInfo, Forks},
         propagation::Propagation,
     },
     std::time::Duration,
     tandem_commitment::fork_choice::{self, ForkChoice},
-    tandem_types::{BlockKey, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Slot},
+    tandem_types::{BlockKey, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Pubkey, Slot},
 };
 
 #[derive(Debug)]
@@ -115,8 +115,18 @@ impl Voter {
     }
 
     /// Sets the identity whose blocks count as ours, after the vote account was created or changed its identity.
-    pub fn set_identity(&mut self, identity: tandem_types::Pubkey) {
+    pub fn set_identity(&mut self, identity: Pubkey) {
         self.config.identity = identity;
+    }
+
+    /// Changes the vote account whose votes count as ours. `landed` returns its state in a frozen block.
+    pub fn set_vote_account(&mut self, account: Pubkey, mut landed: impl FnMut(&BlockKey) -> Option<OurVote>) {
+        (self.config.vote_account, self.own_gossip, self.role) = (account, None, Role::Standby);
+        for key in Vec::from_iter(self.forks().iter().map(|(key, _)| *key)) {
+            let (ours, Some(info)) = (landed(&key), self.follower.info_mut(&key)) else { continue };
+            info.our_last_landed = ours.as_ref().and_then(|ours| ours.tower.last_voted_slot());
+            info.our_timestamp = ours.and_then(|ours| ours.timestamp);
+        }
     }
 
     /// Handles one event. Bad input becomes `Effect::Ignored`.
@@ -233,7 +243,7 @@ impl Voter {
         self.check_landed(block, out);
     }
 
-    fn handle_gossip_vote(&mut self, account: &tandem_types::Pubkey, key: BlockKey, out: &mut Vec<Effect>) {
+    fn handle_gossip_vote(&mut self, account: &Pubkey, key: BlockKey, out: &mut Vec<Effect>) {
         if *account == self.config.vote_account {
             self.check_own_gossip(key, out);
         }

@@ -9,7 +9,7 @@ use {
     tandem_identity::AuthorizedVoters,
     tandem_status::{HandoverReport, PublishedStatus},
     tandem_tower_storage::Comparison,
-    tandem_types::{Keypair, Slot, Term},
+    tandem_types::{Keypair, Pubkey, Slot, Term},
     tandem_wire::contact_info::ContactInfo,
     tokio::sync::oneshot,
 };
@@ -45,6 +45,7 @@ pub enum RoleRequest {
     SetIdentity {
         keypair: Keypair,
         flags: IdentityFlags,
+        account: Option<VoteAccountRequest>,
         reply: oneshot::Sender<Result<HandoverReport, AdminError>>,
     },
     Exit {
@@ -52,6 +53,14 @@ pub enum RoleRequest {
         reply: oneshot::Sender<bool>,
     },
     Failover(Box<crate::store_inspector::FailoverRequest>),
+}
+
+/// The vote account that `set-identity --vote-account` names, with its tip settings if they were given.
+#[derive(Clone, Copy, Debug)]
+pub struct VoteAccountRequest {
+    pub address: Pubkey,
+    pub commission_bps: Option<u16>,
+    pub upload_authority: Option<Pubkey>,
 }
 
 /// A callback that applies a filter in `RUST_LOG` syntax, or returns the parse error.

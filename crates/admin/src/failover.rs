@@ -106,7 +106,7 @@ const ROUNDS_MAX: u32 = 1_000;
 
 /// Reads from etcd the network addresses that this vote account's failover machines have published.
 fn addresses(inspector: &StoreInspector) -> Result<Vec<FilesRecord>, Failure> {
-    let Some(vote_account) = inspector.vote_account else { return Ok(Vec::new()) };
+    let Some(vote_account) = inspector.vote_account.load_full() else { return Ok(Vec::new()) };
     let all = Txn { then: vec![Op::GetPrefix { prefix: keys::files(&vote_account), limit: 256 }], ..Txn::default() };
     let reply = inspector.kv.clone().txn(&all, Duration::from_secs(2));
     let reply = reply.map_err(|error| Failure::caused(Status::StoreLost, &error))?;

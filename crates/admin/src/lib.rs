@@ -32,7 +32,7 @@ mod tests;
 pub mod unsupported;
 
 pub use {
-    context::{AdminContext, RoleRequest},
+    context::{AdminContext, RoleRequest, VoteAccountRequest},
     error::AdminError,
     process_handle::ProcessHandle,
     server::AdminServer,

@@ -5,7 +5,7 @@
 use {
     super::secret::KeyBytes,
     crate::{
-        context::{AdminContext, RoleRequest},
+        context::{AdminContext, RoleRequest, VoteAccountRequest},
         error::{AdminError, REFUSED, Reply, refusal_of, stopping},
     },
     jsonrpsee::{
@@ -77,15 +77,20 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
     })?;
     module.register_async_method("setIdentity", |params, context, _| async move {
         let (path, flags) = identity_params::<PathBuf>(&params)?;
-        set_identity(&context, read_keypair(&path)?, flags).await.map(|_| ())
+        set_identity(&context, read_keypair(&path)?, flags, None).await.map(|_| ())
     })?;
     module.register_async_method("setIdentityFromBytes", |params, context, _| async move {
         let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
-        set_identity(&context, keypair_from(&bytes)?, flags).await.map(|_| ())
+        set_identity(&context, keypair_from(&bytes)?, flags, None).await.map(|_| ())
     })?;
     module.register_async_method("tandemSetIdentity", |params, context, _| async move {
         let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
-        set_identity(&context, keypair_from(&bytes)?, flags).await
+        set_identity(&context, keypair_from(&bytes)?, flags, None).await
+    })?;
+    // An older version would ignore further parameters of `tandemSetIdentity`, and take the key for an unstaked one.
+    module.register_async_method("tandemSetIdentityAndVoteAccount", |params, context, _| async move {
+        let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
+        set_identity(&context, keypair_from(&bytes)?, flags, Some(account_params(&params)?)).await
     })?;
     module.register_async_method("tandemImportVoteHistory", |params, context, _| async move {
         import(&context, &params).await
@@ -125,6 +130,18 @@ fn identity_params<K: DeserializeOwned>(params: &Params<'_>) -> Reply<(K, Identi
     Ok((key, IdentityFlags { require_tower, may_adopt: sequence.optional_next()? == Some(false) }))
 }
 
+/// Parses the vote account, the commission and the upload authority that follow the parameters of `setIdentity`.
+fn account_params(params: &Params<'_>) -> Reply<VoteAccountRequest> {
+    let (_, _, _, address, commission_bps, authority): (KeyBytes, bool, bool, String, _, Option<String>) =
+        params.parse()?;
+    let parse = |text: String| text.parse().map_err(|_| invalid("an address is not 32 bytes in base58", None));
+    Ok(VoteAccountRequest {
+        address: parse(address)?,
+        commission_bps,
+        upload_authority: authority.map(parse).transpose()?,
+    })
+}
+
 /// Merges the bytes of a vote history or tower file into the vote store.
 async fn import(context: &AdminContext, params: &Params<'_>) -> Reply<ImportReport> {
     let (reply, answer) = oneshot::channel();
@@ -143,9 +160,14 @@ async fn exit(context: &AdminContext, params: &Params<'_>) -> Reply<Option<bool>
     Ok(params.one().unwrap_or(false).then_some(is_recorded))
 }
 
-async fn set_identity(context: &AdminContext, keypair: Keypair, flags: IdentityFlags) -> Reply<HandoverReport> {
+async fn set_identity(
+    context: &AdminContext,
+    keypair: Keypair,
+    flags: IdentityFlags,
+    account: Option<VoteAccountRequest>,
+) -> Reply<HandoverReport> {
     let (reply, mut answer) = oneshot::channel();
-    (context.role)(RoleRequest::SetIdentity { keypair, flags, reply }).map_err(|_| stopping())?;
+    (context.role)(RoleRequest::SetIdentity { keypair, flags, account, reply }).map_err(|_| stopping())?;
     let mut waited = tokio::time::timeout(HANDOVER_TIME_MAX, &mut answer).await;
     // Adopting the chain's tower waits 512 slots for safety. The takeover has its own timeout.
     while waited.is_err() && TAKING_OVER.contains(&context.status.load().role.as_str()) {

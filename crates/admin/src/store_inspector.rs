@@ -59,7 +59,7 @@ pub struct StoreInspector {
     pub chain: Option<ChainFork>,
     pub pair_identity: SharedIdentity,
     /// The vote account, or `None` to use the one that was recorded when a machine last claimed the identity.
-    pub vote_account: Option<Pubkey>,
+    pub vote_account: Arc<ArcSwapOption<Pubkey>>,
     /// This machine's name, as the failover history records it.
     pub host: String,
     pub presence: presence::PresenceFilter,
@@ -80,7 +80,7 @@ impl StoreInspector {
         let opening = VoteStoreConfig {
             genesis_hash: self.genesis_hash,
             identity: self.identity()?,
-            vote_account: self.vote_account,
+            vote_account: self.vote_account.load().as_deref().copied(),
             instance: random_instance_id(),
             limits: LIMITS,
         };

@@ -98,7 +98,7 @@ impl Bench {
 fn role_stage(asked: Arc<Mutex<Vec<(Pubkey, bool)>>>) -> impl Fn(RoleRequest) -> Result<(), Failure> {
     move |request| {
         match request {
-            RoleRequest::SetIdentity { keypair, flags, reply } => {
+            RoleRequest::SetIdentity { keypair, flags, reply, .. } => {
                 asked.lock().expect("not poisoned").push((keypair.pubkey(), flags.require_tower));
                 let answer = if keypair.pubkey() == key(JUNK).pubkey() {
                     Err(AdminError { status: 9, reason: "no tower".into(), remedy: Some("import one".into()) })

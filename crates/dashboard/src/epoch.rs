@@ -112,7 +112,7 @@ impl EpochView {
     fn report(&self, node_state: &NodeState) -> EpochReport {
         let (recorded, banks) = (self.sampler.recorded(), node_state.chain.load_full());
         let (bank, epoch) = (&banks.finalized, banks.finalized.epoch());
-        let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));
+        let identity = node_state.vote_account().and_then(|account| bank.identity_of(&account));
         let (leader_slots, leader_slots_from) = chain::past_leader_slots(bank, identity.as_ref());
         let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
         let first_slot = bank.epoch_schedule().get_first_slot_in_epoch(epoch);
@@ -127,7 +127,7 @@ impl EpochView {
         EpochReport {
             at_unix_ms: wall_clock().0,
             cluster: Cluster::from_bank(bank),
-            validator: node_state.vote_account.and_then(|account| Validator::from_bank(bank, &account)),
+            validator: node_state.vote_account().and_then(|account| Validator::from_bank(bank, &account)),
             epoch,
             first_slot,
             slots_in_epoch: bank.epoch_schedule().get_slots_in_epoch(epoch),

@@ -76,7 +76,7 @@ impl Sampler {
             }),
         };
         let mut recorded = self.lock();
-        recorded.votes.record(&lines, node_state.vote_account.is_some() && !chain.finalized.is_alpenglow());
+        recorded.votes.record(&lines, node_state.vote_account().is_some() && !chain.finalized.is_alpenglow());
         recorded.add(counters);
     }
 
@@ -89,7 +89,7 @@ impl Sampler {
     /// takeover's sequence number (term). The counts are `None` if the takeover preceded this process.
     pub fn final_costs(&self, node_state: &NodeState, entries: &[HistoryEntry]) -> Vec<(u64, Option<SlotCounts>)> {
         let (recorded, bank) = (self.recorded(), node_state.chain.load().finalized.clone());
-        let identity = node_state.vote_account.and_then(|account| bank.identity_of(&account));
+        let identity = node_state.vote_account().and_then(|account| bank.identity_of(&account));
         let (leader_slots, leader_slots_from) = chain::past_leader_slots(&bank, identity.as_ref());
         let records = SlotRecords { votes: &recorded.votes, leader_slots: &leader_slots, leader_slots_from };
         let is_seen = |slot| recorded.votes.at(slot) != VoteOutcome::Unseen;

@@ -63,6 +63,8 @@ pub enum StoreCommand {
     Open {
         identity: Pubkey,
     },
+    /// Changes the vote account of a standby. `Open` must follow, with that account's identity.
+    SetVoteAccount(Pubkey),
     Read {
         read: ReadId,
     },

@@ -25,7 +25,9 @@ use {
     tandem_vote::{Decision, DecisionKind},
 };
 
-pub type OpenStore = Box<dyn FnMut(&Pubkey) -> Result<(VoteStore, Box<dyn LastSeenStorage>), Failure> + Send>;
+/// A function that opens the vote store of an identity and its vote account.
+pub type OpenStore =
+    Box<dyn FnMut(&Pubkey, Option<Pubkey>) -> Result<(VoteStore, Box<dyn LastSeenStorage>), Failure> + Send>;
 
 /// Local storage for the last id, revision and vote seen in the vote store, to detect a rollback after a restart.
 pub trait LastSeenStorage: Send {
@@ -251,7 +253,7 @@ impl StoreWorker {
     }
 
     fn open_store(&mut self, identity: Pubkey) -> Result<(), Failure> {
-        let (store, last_seen_storage) = (self.setup.open)(&identity)?;
+        let (store, last_seen_storage) = (self.setup.open)(&identity, self.setup.vote_account)?;
         self.open = Some(OpenedStore { identity, store, last_seen_storage, kept: None });
         Ok(())
     }

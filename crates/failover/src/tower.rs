@@ -12,7 +12,7 @@ use {
     tandem_types::{BlockKey, MonoTime, Pubkey, Slot},
     tandem_vote::{
         AdoptedTower, ClockReadings, Config, Decision, DecisionId, DecisionKind, Effect, Event, FrozenBlock,
-        HoldReason, IgnoreReason, Quarantine, Voter,
+        HoldReason, IgnoreReason, OurVote, Quarantine, Voter,
     },
 };
 
@@ -64,6 +64,12 @@ impl TowerDriver {
             frozen_at: BTreeMap::new(),
             effects: Vec::new(),
         }
+    }
+
+    /// Changes a standby's vote account. `landed` returns that account's state in a frozen block.
+    pub fn set_vote_account(&mut self, account: Pubkey, landed: impl FnMut(&BlockKey) -> Option<OurVote>) {
+        self.vote_account = Some(account);
+        self.voter.set_vote_account(account, landed);
     }
 
     /// Returns the Tower BFT state machine.

@@ -188,6 +188,7 @@ impl<P: VotingIo> VotingDriver<P> {
             ) => {
                 self.stop_signing();
             }
+            Task::Command(StoreCommand::SetVoteAccount(account)) => self.vote_account = Some(account),
             Task::Command(_) | Task::OpenHistory { .. } | Task::Write { .. } | Task::TowerVote(_) => {}
         }
         self.in_flight = Some((PendingRequest::Other, self.submit(task)?));

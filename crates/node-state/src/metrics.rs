@@ -35,7 +35,7 @@ pub struct LinkState {
 pub fn page(node_state: &NodeState, links: &[LinkState], endpoints: &[EndpointMetrics<'_>]) -> String {
     let status = node_state.status.load();
     let mut page = Page::new("tandem");
-    let vote_account = node_state.vote_account.map(|account| account.to_string()).unwrap_or_default();
+    let vote_account = node_state.vote_account().map(|account| account.to_string()).unwrap_or_default();
     let version = env!("CARGO_PKG_VERSION").to_owned();
     page.info("node", "Vote account and version", &[("vote_account", vote_account), ("version", version)]);
     let build = [("version", &status.version), ("commit", &status.commit)];

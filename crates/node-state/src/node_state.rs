@@ -6,9 +6,12 @@ use {
         vote_notifier::VoteNotifier,
     },
     arc_swap::{ArcSwap, ArcSwapOption},
-    std::sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    std::{
+        collections::BTreeMap,
+        sync::{
+            Arc, Mutex, PoisonError,
+            atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        },
     },
     tandem_bank::Bank,
     tandem_bls::Vote,
@@ -65,7 +68,12 @@ pub struct NodeState {
     pub gossip_identity: GossipIdentity,
     pub genesis_hash: Hash,
     pub shred_version: u16,
-    pub vote_account: Option<Pubkey>,
+    /// The value of `--vote-account`, unless the node never votes.
+    pub configured_vote_account: Option<Pubkey>,
+    /// The vote account that the node serves now; written by the role stage through `set_vote_account`.
+    pub served_vote_account: Arc<ArcSwapOption<Pubkey>>,
+    /// The value of `own_vote_seen` for each vote account that was served before. Its lock also guards a change.
+    earlier_votes_seen: Mutex<BTreeMap<Pubkey, Slot>>,
     pub counters: Counters,
     /// Whether a snapshot is pending. Replay sets it, and the snapshot stage clears it when idle.
     pub is_writing_snapshot: Arc<AtomicBool>,
@@ -132,7 +140,9 @@ impl NodeState {
             gossip_identity: keyring.gossip_identity(),
             genesis_hash: setup.genesis_hash,
             shred_version,
-            vote_account: setup.vote_account,
+            configured_vote_account: setup.vote_account,
+            served_vote_account: Arc::new(setup.vote_account.map(Arc::new).into()),
+            earlier_votes_seen: Default::default(),
             counters: Default::default(),
             is_writing_snapshot: Default::default(),
             pulse: setup.pause_detector,
@@ -146,6 +156,36 @@ impl NodeState {
         }
     }
 
+    /// Returns the vote account that this node votes or stands by for.
+    pub fn vote_account(&self) -> Option<Pubkey> {
+        self.served_vote_account.load().as_deref().copied()
+    }
+
+    /// Makes a standby serve another vote account. It remembers the newest vote that it has seen of the previous one.
+    pub fn set_vote_account(&self, account: Pubkey) {
+        let mut earlier = self.earlier_votes_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous = self.served_vote_account.swap(Some(Arc::new(account)));
+        earlier.extend(previous.map(|previous| (*previous, self.own_vote_seen.load(Relaxed))));
+        self.own_vote_seen.store(earlier.remove(&account).unwrap_or(0), Relaxed);
+        self.standing.store(None);
+    }
+
+    /// Notes a vote of `account` in the cluster, unless the node has turned to another vote account meanwhile.
+    pub fn saw_own_vote(&self, account: Option<Pubkey>, slot: Slot) {
+        let _no_change = self.earlier_votes_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        if account == self.vote_account() {
+            self.own_vote_seen.fetch_max(slot, Relaxed);
+        }
+    }
+
+    /// Returns the newest slot for which a vote of `account` has landed, or was seen while this node served it.
+    pub fn newest_vote_of(&self, account: &Pubkey) -> Option<Slot> {
+        let accounts = self.chain.load().processed.vote_accounts();
+        let earlier = self.earlier_votes_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = (self.vote_account() == Some(*account)).then(|| self.own_vote_seen.load(Relaxed));
+        accounts.get(account).and_then(|it| it.state().last_voted_slot()).max(own.or(earlier.get(account).copied()))
+    }
+
     /// Updates the cluster's tip from votes whose signatures and authorized voters have been verified.
     pub fn saw_votes(&self, now: MonoTime, bank: &Bank, votes: &[(Pubkey, BlockKey)]) {
         let Some(stakes) = bank.epoch_stakes(bank.epoch()).filter(|_| !votes.is_empty()) else { return };
@@ -156,7 +196,7 @@ impl NodeState {
         let stake_of = |vote_account: &Pubkey| stakes.vote_account_stake(vote_account);
         let tip = reach.slot(stake_of, stakes.total_stake());
         self.others_tip
-            .store(reach.slot_of_others(self.vote_account.as_ref(), stake_of, stakes.total_stake()), Relaxed);
+            .store(reach.slot_of_others(self.vote_account().as_ref(), stake_of, stakes.total_stake()), Relaxed);
         // Store under the lock, so that an older result never overwrites a newer one.
         self.cluster_tip.store(tip, Relaxed);
     }
@@ -165,13 +205,14 @@ impl NodeState {
     /// account that another process sent. A standby is unstaked and receives no votes, so certificates are the only
     /// place where it sees those of the voting machine.
     pub fn saw_certified<'a>(&self, slot: Slot, votes: &[Vote], mut signers: impl Iterator<Item = &'a Pubkey>) -> bool {
-        let has_ours = signers.any(|signer| Some(*signer) == self.vote_account);
+        let account = self.vote_account();
+        let has_ours = signers.any(|signer| Some(*signer) == account);
         if has_ours {
             self.metrics.finalized_slots.certified(slot);
         }
         let is_foreign = has_ours && self.own_votes.is_foreign(slot, |vote| votes.contains(vote));
         if is_foreign {
-            self.own_vote_seen.fetch_max(slot, Relaxed);
+            self.saw_own_vote(account, slot);
         }
         is_foreign
     }

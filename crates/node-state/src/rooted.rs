@@ -15,7 +15,8 @@ use {
 
 /// Counts the leader slots and votes of `chain`, which holds the newly finalized blocks above `old_root` in order.
 pub fn note_rooted(node_state: &NodeState, old_root: Slot, chain: &[Arc<Bank>]) {
-    let (metrics, vote_account) = (&node_state.metrics, node_state.vote_account.as_ref());
+    let served = node_state.vote_account();
+    let (metrics, vote_account) = (&node_state.metrics, served.as_ref());
     let mut finalized = Vec::new();
     let mut production = **metrics.production.load();
     let mut slot = old_root;

@@ -16,14 +16,14 @@ use {
     tandem_net::Stake,
     tandem_producer::{block_source::Service, engine_login::AcceptedWrite},
     tandem_status::EngineStatus,
-    tandem_tips::TipPrograms,
+    tandem_tips::{TipConfig, TipPrograms},
     tandem_types::Pubkey,
 };
 
 #[derive(Default)]
 pub struct LeaderContext {
     /// Jito's tip programs. If this is `None`, the node sends no tip crank transactions and accepts no bundles.
-    pub tips: Option<TipPrograms>,
+    tips: ArcSwapOption<TipPrograms>,
     pub builder_percent_max: u64,
     pub ignores_multicast_routes: bool,
     /// The time over which a block's transactions are paced. Admin commands can change this and the next four fields.
@@ -87,7 +87,7 @@ impl LeaderContext {
     /// Creates the context from the startup configuration. `bell` wakes the block engine stage.
     pub fn new(config: &LeaderConfig, bell: Doorbell) -> Self {
         Self {
-            tips: config.tips.map(TipPrograms::new),
+            tips: config.tips.map(TipPrograms::new).map(Arc::new).into(),
             builder_percent_max: config.builder_percent_max,
             pacing_fill_time: config.pacing_fill_time.map(Arc::new).into(),
             ignores_multicast_routes: config.ignores_multicast_routes,
@@ -100,13 +100,23 @@ impl LeaderContext {
         }
     }
 
+    /// Returns the tip programs with the current vote account's settings, if this node collects tips.
+    pub fn tips(&self) -> Option<Arc<TipPrograms>> {
+        self.tips.load_full()
+    }
+
+    /// Replaces the tip settings on a standby. The programs must stay the same, as the scheduler knows their accounts.
+    pub fn set_tips(&self, tips: Option<TipConfig>) {
+        self.tips.store(tips.map(TipPrograms::new).map(Arc::new));
+    }
+
     /// Changes a block production setting at run time. The change is lost when the process ends.
     pub fn change(&self, setting: Setting) -> Result<(), Failure> {
         match setting {
             Setting::BlockEngine { url, chooses_region } => {
                 let refused = |reason| Failure::refused(format!("the block engine's URL cannot be used: {reason}"));
                 let url = url.map(|url| url.parse().map_err(refused)).transpose()?;
-                if url.is_some() && self.tips.is_none() {
+                if url.is_some() && self.tips().is_none() {
                     return Err(Failure::refused("this validator was started without the tip flags").remedy(
                         "restart it with both tip programs, --merkle-root-upload-authority and --commission-bps",
                     ));
@@ -115,7 +125,7 @@ impl LeaderContext {
             }
             Setting::Bam(None) => self.choose(Service::Bam, None),
             // Version 0.2.0 accepted any value here.
-            Setting::Bam(Some(url)) => match EngineChoice::of_bam(&url, self.tips.is_some()) {
+            Setting::Bam(Some(url)) => match EngineChoice::of_bam(&url, self.tips().is_some()) {
                 Ok(choice) => self.choose(Service::Bam, Some(choice)),
                 Err(reason) => tracing::warn!("setBamUrl is ignored, because {reason}"),
             },
@@ -185,7 +195,7 @@ impl LeaderContext {
     /// Formats the Jito tip settings that both machines of a failover pair should share, or "" if there are none. The
     /// block engine's URL is left out, because machines in different cities may use different ones.
     pub fn tip_flags(&self) -> String {
-        let Some(tips) = self.tips.map(|programs| programs.config) else { return String::new() };
+        let Some(tips) = self.tips().map(|programs| programs.config) else { return String::new() };
         format!(
             "payment program {}, distribution program {}, upload authority {}, commission {} bps, {} block engine{}",
             tips.payment_program,

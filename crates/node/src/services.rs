@@ -40,8 +40,8 @@ impl Services {
     pub fn start(process: &Process, early: &EarlyServices, chain: &LoadedChain, node: &Node) -> Result<Self, Failure> {
         let Process { config, runtime, files, .. } = process;
         let (node_state, store, root) = (&node.shared.node_state, &chain.store, chain.start.root.slot());
-        let inspector =
-            store.inspector((chain.genesis.hash, chain.fork), node.pair_identity.clone(), config).map(Arc::new);
+        let (identity, account) = (node.pair_identity.clone(), node_state.served_vote_account.clone());
+        let inspector = store.inspector((chain.genesis.hash, chain.fork), identity, account, config).map(Arc::new);
         let start = (process.clock.now().since(process.began), chain.restart_slot == Some(root));
         influx::start(config.influx.clone(), chain.genesis.config.cluster_type, start, node_state, runtime)?;
         disks::watch(config, store, node_state)?;

@@ -107,7 +107,7 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
     let (vote_account, instance, memory) = (setup.vote_account, setup.instance, setup.memory);
     // This models the exclusive lock of a file store.
     let lock = Arc::new(());
-    let open = move |identity: &Pubkey| {
+    let open = move |identity: &Pubkey, _| {
         if Arc::strong_count(&lock) > 1 {
             fiber::send(FiberOutput::Broken(format!(
                 "one store: that of {identity} is opened, and the one before was not let go"

@@ -85,7 +85,7 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
         genesis_hash: genesis.hash,
         chain: None,
         pair_identity,
-        vote_account: None,
+        vote_account: Default::default(),
         host,
         presence: Default::default(),
     }))

@@ -1,7 +1,7 @@
 //! `validator set-identity`: makes a running validator take over the staked identity, or step down.
 
 use {
-    super::keypair_from,
+    super::{keypair_from, store_location::address},
     crate::args::SetIdentityArgs,
     serde_json::json,
     std::{path::Path, thread, time::Duration},
@@ -13,6 +13,7 @@ use {
 
 /// Sends the keypair to the validator, waits for the switch, and prints its timings.
 pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure> {
+    let account = args.account.vote_account.as_deref().map(|text| address("--vote-account", text)).transpose()?;
     let keypair = keypair_from(args.identity.as_ref())?;
     let mut client = AdminClient::connect_within(ledger, REPLY_TIMEOUT)?;
     if !args.format.json() {
@@ -20,8 +21,14 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
         let ledger = ledger.to_owned();
         thread::spawn(move || report_progress(&ledger));
     }
-    let flags = [args.require_tower, !args.do_not_require_vote_history].map(|flag| if flag { "true" } else { "false" });
-    let report: HandoverReport = client.call_with_key("tandemSetIdentity", &keypair, &flags)?;
+    let mut params = vec![json!(args.require_tower), json!(!args.do_not_require_vote_history)];
+    if let Some(account) = account {
+        let authority = args.account.merkle_root_upload_authority.map(|authority| authority.to_string());
+        params.extend([json!(account.to_string()), json!(args.account.commission_bps), json!(authority)]);
+    }
+    let method = if account.is_some() { "tandemSetIdentityAndVoteAccount" } else { "tandemSetIdentity" };
+    let params = Vec::from_iter(params.iter().map(ToString::to_string)).join(",");
+    let report: HandoverReport = client.call_with_key(method, &keypair, &[&params])?;
     if let Some(warning) = &report.warning {
         eprintln!("warning: {warning}");
     }

@@ -2,6 +2,7 @@
 
 mod current_file;
 mod lost_machine;
+mod several;
 
 use {
     crate::VALIDATOR,

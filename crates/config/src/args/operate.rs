@@ -47,7 +47,26 @@ pub struct SetIdentityArgs {
     pub do_not_require_vote_history: bool,
 
     #[command(flatten)]
+    pub account: VoteAccountArgs,
+
+    #[command(flatten)]
     pub format: OutputFormat,
+}
+
+#[derive(Args, Debug, Clone, Default)]
+pub struct VoteAccountArgs {
+    /// On a standby, also change to this vote account, an address or a keypair file. A restart undoes the change
+    #[arg(long, value_name = "ADDRESS")]
+    pub vote_account: Option<String>,
+
+    /// That validator's share of the tips, in basis points [default: the standby's own flag]
+    #[arg(long, value_name = "BPS", requires = "vote_account")]
+    #[arg(value_parser = clap::value_parser!(u16).range(..=10_000))]
+    pub commission_bps: Option<u16>,
+
+    /// Authority that uploads the Merkle root of that validator's tips [default: the standby's own flag]
+    #[arg(long, value_name = "ADDRESS", requires = "vote_account")]
+    pub merkle_root_upload_authority: Option<tandem_types::Pubkey>,
 }
 
 #[derive(Args, Debug, Clone)]

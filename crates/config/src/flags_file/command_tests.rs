@@ -266,3 +266,9 @@ fn a_start_takes_the_file_on_either_side_of_run() {
         assert_eq!(cli.run_args().unwrap().unwrap().rpc_port, Some(7), "{line}");
     }
 }
+
+#[test]
+fn set_identity_changes_the_vote_account_only_if_that_is_typed() {
+    let host = Host::new(&format!("{PRIMARY}commission-bps = 800\n"));
+    host.check("set-identity C", &["--ledger"], &["--vote-account", "--commission-bps"]);
+}

@@ -59,6 +59,8 @@ pub(super) fn select(line: &CommandLine, settings: &[Setting]) -> Vec<Setting> {
     let is_about_pair = is_about(line, identity.as_ref());
     let is_taken = |setting: &&Setting| match setting.name.as_str() {
         "identity" => false,
+        // These would ask a spare that serves another validator to change back.
+        "vote-account" | "commission-bps" | "merkle-root-upload-authority" if line.name == "set-identity" => false,
         "vote-account" => is_about_pair && has_same_meaning(line, "vote-account"),
         name if flag_of(&store_flags, name).is_some() => line.flag(name).is_some() && !names_other_store(line, name),
         name => has_same_meaning(line, name),

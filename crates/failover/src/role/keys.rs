@@ -1,13 +1,22 @@
-//! Holds the keypair that comes with `set-identity` until the request is answered, and switches the gossip key.
+//! Holds the keypair that comes with `set-identity` until the request is answered, and switches the gossip key and
+//! the vote account.
 
 use {
     super::{RoleDriver, RoleIo},
+    crate::inputs::StoreCommand,
     tandem_env::exit::Failure,
     tandem_role::event::{NodeIdentity, RefusalKind, RequestId},
     tandem_types::{Pubkey, Signer},
 };
 
 impl RoleDriver {
+    /// Turns a standby to another vote account. The next `poll` opens the store of the identity that it names.
+    pub fn set_vote_account(&mut self, account: Pubkey, io: &mut impl RoleIo) -> Result<(), Failure> {
+        assert!(self.machine.may_change_vote_account(), "only an idle standby changes its vote account");
+        (self.claim, self.adopted_vote, self.last_vote, self.votes) = Default::default();
+        io.store(StoreCommand::SetVoteAccount(account))
+    }
+
     /// Moves the keypair of an unanswered `set-identity` request into the keyring, if it is the staked one.
     pub(super) fn keep_key(&mut self, request: RequestId, identity: Pubkey) {
         if self.machine.identity() == Some(identity)

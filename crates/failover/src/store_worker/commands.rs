@@ -15,6 +15,10 @@ impl StoreWorker {
     pub(super) fn command(&mut self, command: StoreCommand) -> StoreResult {
         let event = match command {
             StoreCommand::Open { identity } => self.switch_store(identity),
+            StoreCommand::SetVoteAccount(account) => {
+                self.setup.vote_account = Some(account);
+                return StoreResult::Done;
+            }
             StoreCommand::Read { read } => match self.store().map(|store| store.read()) {
                 Some(Ok(snapshot)) => RoleEvent::StoreRead { read, facts: self.facts(&snapshot) },
                 Some(Err(error)) => store_event(StoreCall::Read(read), error),

@@ -19,7 +19,7 @@ pub fn page(node_state: &NodeState, status: &NodeStatus) -> Page {
     let chain = node_state.chain.load();
     node(&mut page, node_state, status);
     height(&mut page, &chain.finalized);
-    votes(&mut page, &chain.confirmed, node_state.vote_account.as_ref());
+    votes(&mut page, &chain.confirmed, node_state.vote_account().as_ref());
     production(&mut page, &node_state.metrics.production.load());
     page
 }

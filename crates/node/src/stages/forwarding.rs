@@ -77,7 +77,7 @@ impl ForwardingStage {
 
     /// Returns whether this node forwards to leaders: it must own the staked identity, or have no vote account.
     fn may_send_to_leaders(&self) -> bool {
-        self.shared.leading.is_owner() || self.shared.node_state.vote_account.is_none()
+        self.shared.leading.is_owner() || self.shared.node_state.vote_account().is_none()
     }
 
     fn leader(&self, bank: &Bank, windows_ahead: u64) -> Option<Pubkey> {
@@ -97,7 +97,7 @@ impl ForwardingStage {
         let node_state = self.shared.node_state.clone();
         let node = match to {
             Destination::Leader => self.leader(bank, 0).filter(|_| self.may_send_to_leaders()),
-            Destination::Identity => node_state.vote_account.and_then(|account| bank.identity_of(&account)),
+            Destination::Identity => node_state.vote_account().and_then(|account| bank.identity_of(&account)),
         };
         let bam = self.shared.leading.bam_tpu().filter(|_| to == Destination::Identity).map(|[_, forwards]| forwards);
         if bam.is_none() && node == Some(**node_state.identity.load()) && self.shared.leading.is_owner() {

@@ -56,7 +56,8 @@ impl Observer {
         }
     }
 
-    fn ours(&mut self, bank: &Bank) -> Option<OurVote> {
+    /// Returns the tower and timestamp of our vote account in `bank`.
+    pub fn ours(&mut self, bank: &Bank) -> Option<OurVote> {
         let vote_account = self.vote_account?;
         // An account without stake is not among the bank's vote accounts.
         let known = bank.vote_accounts().get(&vote_account).cloned();
@@ -115,7 +116,7 @@ pub fn note_own_vote(
     transaction: &VersionedTransaction,
 ) {
     let (account, BlockKey { slot, .. }) = *vote;
-    let Some(signature) = transaction.signatures.first().filter(|_| node_state.vote_account == Some(account)) else {
+    let Some(signature) = transaction.signatures.first().filter(|_| node_state.vote_account() == Some(account)) else {
         return;
     };
     // Only an owner checks. A standby sees the owner's votes, and a restarted node replays its own earlier ones.

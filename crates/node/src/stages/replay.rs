@@ -236,7 +236,7 @@ impl ReplayStage {
         }
         self.report_created(slot, parent.slot());
         let hash = self.shared.node_state.blockstore.bank_hash(slot).filter(|_| slot <= self.rooted_before);
-        let mut building = ReplayingBlock::begin(&parent, slot, hash, self.shared.node_state.vote_account);
+        let mut building = ReplayingBlock::begin(&parent, slot, hash, self.shared.node_state.vote_account());
         if let Some(waiver) = self.dead.waivers.get(&slot) {
             building.waive_form(*waiver);
         } else if let Some(id) = hash.is_none().then(|| self.finalized_id(&parent, slot)).flatten() {

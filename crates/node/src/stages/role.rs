@@ -14,6 +14,7 @@ mod supermajority;
 #[cfg(test)]
 mod tests;
 mod tower;
+mod vote_account;
 
 use {
     crate::{
@@ -65,6 +66,7 @@ pub struct RoleStage {
     started_at: UnixMillis,
     /// The pending `set-identity` requests, if the store stage keeps a vote history or tower file for agave.
     step_downs: Option<StepDowns>,
+    accounts: vote_account::ServedAccounts,
 }
 
 /// How often the role stage polls the banks for failover inputs, such as whether this node has caught up.
@@ -106,6 +108,7 @@ impl RoleStage {
         let auto = shared_store.and_then(|shared_store| io.start_background(shared_store));
         let driver = RoleDriver::new(keyring, machine, consensus, auto);
         Self {
+            accounts: vote_account::ServedAccounts::new(&io.shared),
             inbox,
             driver,
             io,
@@ -159,8 +162,8 @@ impl RoleStage {
                 io.is_release_unrecorded |= driver.machine().role() == RoleState::Active;
                 driver.event(now, Event::Shutdown, io)
             }
-            RoleInput::Request(RoleRequest::SetIdentity { keypair, flags, reply }) => {
-                self.receive_set_identity(now, Request { keypair, flags, reply })
+            RoleInput::Request(RoleRequest::SetIdentity { keypair, flags, account, reply }) => {
+                self.set_identity_and_account(now, Request { keypair, flags, reply }, account)
             }
             RoleInput::Request(RoleRequest::Import { bytes, watermark, reply }) => {
                 let reply = Box::new(move |imported| drop(reply.send(imported)));
@@ -209,7 +212,7 @@ impl Stage for RoleStage {
         }
         self.poll_step_downs(now)?;
         self.driver.poll_failover(now, &mut self.io)?;
-        let progress = match self.inbox.pop() {
+        let progress = match self.accounts.backlog.pop_front().or_else(|| self.inbox.pop()) {
             Some(input) => {
                 self.take(now, input)?;
                 Progress::Busy
@@ -226,6 +229,7 @@ impl Stage for RoleStage {
             }
         };
         self.flush_events(now)?;
+        self.undo_refused_change(now)?;
         Ok(progress)
     }
 }

@@ -2,6 +2,7 @@
 
 mod file_checker;
 mod file_io;
+mod left_files;
 mod vote_file;
 mod voted_blocks;
 

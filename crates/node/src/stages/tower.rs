@@ -11,7 +11,7 @@ use {
         stage::{Progress, Stage},
         topology::{ChainInput, ProducerInput, ReplayInput, RoleInput, VoteOut},
     },
-    std::sync::{Arc, atomic::Ordering::Relaxed},
+    std::sync::Arc,
     tandem_bank::Bank,
     tandem_env::{Rx, exit::Failure, wall_clock},
     tandem_failover::{
@@ -20,7 +20,7 @@ use {
     },
     tandem_role::event::Event as RoleEvent,
     tandem_telemetry::Counter,
-    tandem_types::{BlockKey, MonoTime, Slot},
+    tandem_types::{BlockKey, MonoTime, Pubkey, Slot},
     tandem_vote::{ClockReadings, Decision, Event, HoldReason, IgnoreReason},
 };
 
@@ -41,6 +41,8 @@ struct StageIo {
     shared: Shared,
     out: VoteOut,
     publisher: Publisher,
+    /// The vote account that the driver and the observer take for ours.
+    vote_account: Option<Pubkey>,
     /// PoH resets for the producer. They are sent after our vote goes to the vote store, so that the vote is not late.
     resets: Vec<ProducerInput>,
     /// The reason and slot of the last withheld vote.
@@ -50,11 +52,22 @@ struct StageIo {
 impl TowerStage {
     /// Creates the stage from the frozen bank `root` that the node starts with.
     pub fn new(shared: Shared, out: VoteOut, links: TowerLinks, config: tandem_vote::Config, root: Arc<Bank>) -> Self {
-        let mut observer = Observer::new(shared.node_state.vote_account);
-        let driver = TowerDriver::new(config, observer.block(&root), shared.node_state.vote_account);
+        let vote_account = shared.node_state.vote_account();
+        let mut observer = Observer::new(vote_account);
+        let driver = TowerDriver::new(config, observer.block(&root), vote_account);
         let publisher = Publisher::new(&shared, root);
         let TowerLinks { chain: inbox, voter } = links;
-        Self { inbox, voter, observer, driver, io: StageIo { shared, out, publisher, resets: Vec::new(), held: None } }
+        let io = StageIo { shared, out, publisher, vote_account, resets: Vec::new(), held: None };
+        Self { inbox, voter, observer, driver, io }
+    }
+
+    /// Reads our landed votes again from every unrooted bank if an operator has changed the vote account.
+    fn follow_vote_account(&mut self) {
+        let Self { observer, driver, io, .. } = self;
+        if let Some(account) = io.shared.node_state.vote_account().filter(|it| Some(*it) != io.vote_account) {
+            (io.vote_account, *observer) = (Some(account), Observer::new(Some(account)));
+            driver.set_vote_account(account, |block| observer.ours(&*io.publisher.bank(block)?));
+        }
     }
 
     fn take(&mut self, now: ClockReadings, input: ChainInput) -> Result<(), Failure> {
@@ -80,6 +93,7 @@ impl TowerStage {
 impl Stage for TowerStage {
     fn step(&mut self, now: MonoTime) -> Result<Progress, Failure> {
         let now = ClockReadings { mono: now, wall: wall_clock() };
+        self.follow_vote_account();
         if let Some(input) = self.inbox.pop() {
             self.take(now, input)?;
             self.io.flush_events()?;
@@ -107,7 +121,7 @@ impl TowerIo for StageIo {
     }
 
     fn saw_own_vote(&mut self, slot: Slot) {
-        self.shared.node_state.own_vote_seen.fetch_max(slot, Relaxed);
+        self.shared.node_state.saw_own_vote(self.vote_account, slot);
     }
 
     fn record(&mut self, decision: Decision, frozen_at: Option<MonoTime>) -> Result<(), Failure> {

@@ -91,7 +91,7 @@ impl TpuStage {
         };
         let verified: Vec<_> =
             self.verifiers.install(|| fresh.par_chunks(VERIFY_BATCH_SIZE).flat_map_iter(verify).collect());
-        let is_for_owner = *port != Port::Relay && node_state.vote_account.is_some() && !leading.is_owner();
+        let is_for_owner = *port != Port::Relay && node_state.vote_account().is_some() && !leading.is_owner();
         let is_for_bam = leading.bam_tpu().is_some();
         for (packet, _) in fresh.iter().zip(&verified).filter(|(_, it)| it.as_ref().is_some_and(|it| !it.is_vote)) {
             if is_for_owner {

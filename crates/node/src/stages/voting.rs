@@ -58,7 +58,7 @@ impl VotingStage {
     pub fn new(shared: Shared, out: VotingOut, inbox: Rx<VotingInput>, senders: VoteSenders, keys: VoteKeys) -> Self {
         let node_state = shared.node_state.clone();
         let setup =
-            VotingSetup { keys, vote_account: node_state.vote_account, shred_version: node_state.shred_version };
+            VotingSetup { keys, vote_account: node_state.vote_account(), shred_version: node_state.shred_version };
         let driver = VotingDriver::new(StageIo { shared, out, senders }, setup);
         Self { inbox, driver, node_state, next_latency_check: MonoTime::ZERO }
     }

@@ -147,7 +147,7 @@ impl VotorStage {
 
     /// Adds our own votes to the consensus pool after they have been sent.
     fn count_own(&mut self, now: MonoTime, root: &Bank, votes: &SignedVotes) -> Result<(), Failure> {
-        let own = self.io.shared.node_state.vote_account;
+        let own = self.io.shared.node_state.vote_account();
         for (vote, signature) in votes.votes() {
             self.intake.relay_own_vote(root, *vote, *signature);
             let Ok(ranks) = root.ranks(vote.slot()) else { continue };

@@ -9,6 +9,7 @@ use {
         config::{Config, TowerStorage},
         topology::RoleInput,
     },
+    arc_swap::ArcSwapOption,
     std::{
         path::{Path, PathBuf},
         sync::{Arc, atomic::AtomicU64},
@@ -27,7 +28,7 @@ use {
         kv::{Kv, Op, Txn},
     },
     tandem_role::OnLoss,
-    tandem_tower_storage::{ChainFork, FileKv, LastRun, SystemRetryClock, VoteStore, VoteStoreConfig},
+    tandem_tower_storage::{ChainFork, FileKv, LastRun, LastSeen, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{Hash, InstanceId, Pubkey},
 };
 
@@ -71,8 +72,9 @@ pub fn open(config: &Config, _runtime: &tokio::runtime::Runtime) -> Result<Store
 }
 
 /// Fails if the file store holds only records of another identity or cluster. The operator has then mixed up folders,
-/// and starting empty would forget the votes already cast.
-fn check_is_ours(kv: &mut FileKv, keys: &Keys) -> Result<(), Failure> {
+/// and starting empty would forget the votes already cast. A spare of several validators keeps them all in one folder,
+/// so other identities are expected if it has `seen` this store for ours before.
+fn check_is_ours(kv: &mut FileKv, keys: &Keys, seen: Option<&LastSeen>) -> Result<(), Failure> {
     let everything = Op::GetPrefix { prefix: String::new(), limit: SCANNED_KEYS_MAX };
     let reply = kv
         .txn(&Txn { then: vec![everything], ..Txn::default() }, CALL_DEADLINE)
@@ -88,6 +90,9 @@ fn check_is_ours(kv: &mut FileKv, keys: &Keys) -> Result<(), Failure> {
     // /tandem/v1/<genesis hash>/<identity>/…
     let mut parts = other.split('/').skip(3);
     let (cluster, identity) = (parts.next().unwrap_or("?"), parts.next().unwrap_or("?"));
+    if seen.is_some_and(|seen| seen.store_id == Some(reply.store_id)) && keys.prefix().contains(cluster) {
+        return Ok(());
+    }
     Err(Failure::refused(format!(
         "the tower store {} is of another identity, {identity} on the cluster with genesis hash {cluster}, and has \
          none of our votes",
@@ -122,13 +127,7 @@ impl Store {
     }
 
     /// Returns the function with which the store stage opens an identity's vote store.
-    pub fn opener(
-        &self,
-        config: &Config,
-        (genesis_hash, fork): (Hash, ChainFork),
-        vote_account: Option<Pubkey>,
-        instance: InstanceId,
-    ) -> OpenStore {
+    pub fn opener(&self, config: &Config, (genesis_hash, fork): (Hash, ChainFork), instance: InstanceId) -> OpenStore {
         let limits = Limits { call_deadline: CALL_DEADLINE, write_timeout: config.roles.write_timeout };
         let place = self.clone();
         let (ledger, leave_etcd) = (config.ledger.clone(), config.leave_etcd);
@@ -139,18 +138,22 @@ impl Store {
             is_running: true,
         };
         let mut announcement = None;
-        Box::new(move |identity| {
+        let configured = config.vote_account;
+        Box::new(move |identity, vote_account| {
             let kind = match &place {
                 Store::File(_) => last_store::Kind::File,
                 Store::Etcd { .. } => last_store::Kind::Etcd,
             };
             let change = last_store::check(&ledger, identity, kind, leave_etcd)?;
+            let (known, memory) = last_seen_file::open(&ledger, identity)?;
             let kv: Box<dyn Kv> = match &place {
                 Store::File(folder) => {
                     let mut kv = FileKv::open(folder).map_err(|error| Failure::caused(Status::Failed, &error))?;
                     let keys = Keys::new(&genesis_hash, identity);
                     let keys = vote_account.iter().fold(keys, Keys::for_account);
-                    check_is_ours(&mut kv, &keys)?;
+                    if vote_account.is_none() || vote_account == configured {
+                        check_is_ours(&mut kv, &keys, known.as_ref())?;
+                    }
                     Box::new(kv)
                 }
                 Store::Etcd { kv, .. } => Box::new(kv.repeating()),
@@ -161,7 +164,6 @@ impl Store {
             if mirror {
                 store = store.mirror_agave();
             }
-            let (known, memory) = last_seen_file::open(&ledger, identity)?;
             if let Some(known) = &known {
                 match change {
                     last_store::Change::None => store.remember(known),
@@ -181,12 +183,13 @@ impl Store {
         &self,
         (genesis_hash, fork): (Hash, ChainFork),
         pair_identity: SharedIdentity,
+        vote_account: Arc<ArcSwapOption<Pubkey>>,
         config: &Config,
     ) -> Option<StoreInspector> {
         match self {
             Store::File(_) => None,
             Store::Etcd { kv, .. } => {
-                let (vote_account, host) = (config.vote_account.filter(|_| config.voting), config.roles.host.clone());
+                let host = config.roles.host.clone();
                 Some(StoreInspector {
                     kv: kv.clone(),
                     genesis_hash,

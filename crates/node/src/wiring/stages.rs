@@ -131,7 +131,7 @@ impl Parts<'_> {
     fn store(&self, inbox: Rx<StoreRequest>, blockstore: &Blockstore) -> Result<StoreStage, Failure> {
         let Node { shared, writers, keyring, role, .. } = self.node;
         let (config, instance) = (&self.process.config, self.process.instance);
-        let vote_account = shared.node_state.vote_account;
+        let vote_account = shared.node_state.vote_account();
         let owner = OwnerInfo {
             instance,
             host: config.roles.host.clone(),
@@ -142,7 +142,7 @@ impl Parts<'_> {
             },
             require_tower: config.roles.require_tower,
         };
-        let open = self.store.opener(config, (shared.node_state.genesis_hash, self.fork), vote_account, instance);
+        let open = self.store.opener(config, (shared.node_state.genesis_hash, self.fork), instance);
         let (keys, identity) = (keyring.vote_keys(), role.identity);
         let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
         let files = FileSetup {
@@ -180,7 +180,7 @@ impl Parts<'_> {
 
     fn tower(&self, links: TowerLinks, root: &Arc<Bank>) -> TowerStage {
         let Node { shared, writers, role, .. } = self.node;
-        let vote_account = shared.node_state.vote_account.unwrap_or_default();
+        let vote_account = shared.node_state.vote_account().unwrap_or_default();
         let config = tandem_vote::Config { vote_account, identity: role.identity.unwrap_or_default() };
         TowerStage::new(shared.clone(), VoteOut::of(writers), links, config, root.clone())
     }

@@ -25,6 +25,13 @@ impl Machine {
         (is_other || request.identity == self.standby_identity) && !request.candidate.names(&request.identity)
     }
 
+    /// Returns true for a secondary that has no command to finish, and no reason to take its identity back.
+    pub fn may_change_vote_account(&self) -> bool {
+        let is_idle = self.is_standing_by() && self.commands.waiting.is_empty() && self.store.successor.is_none();
+        let must_record = self.commands.silence.is_some() && !self.config.store_is_exclusive;
+        self.config.role == ConfiguredRole::Secondary && is_idle && !must_record && !self.is_last_owner()
+    }
+
     fn is_last_owner(&self) -> bool {
         let resumes = |(term, why, _)| term >= self.store.newest_owner.0 && why != Interruption::Stopped;
         self.term().is_some() || self.store.last_term.is_some_and(resumes)

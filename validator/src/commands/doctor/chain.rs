@@ -124,7 +124,14 @@ fn owner_of(target: &DoctorTarget<'_>, keys: &LocalKeys, state: &VoteAccountInfo
     let subject = format!("vote account {}", state.vote_account);
     let fact = format!("its identity is {}", state.node);
     let is_secondary = target.run.no_check_vote_account || keys.authorized_voters.contains(&state.node);
+    let has_file_store = target.run.store.tower_storage == crate::args::TowerStorageKind::File;
     match keys.identity {
+        Some(own) if own != state.node && !is_secondary && has_file_store => Finding::warn(
+            subject,
+            fact,
+            format!("--identity is {own}: this machine stands by as a spare"),
+            "to vote from the start, give the identity's own key; on a spare, add --no-check-vote-account",
+        ),
         Some(own) if own != state.node && !is_secondary => Finding::fail(
             subject,
             fact,

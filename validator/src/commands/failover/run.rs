@@ -29,6 +29,7 @@ pub fn run(ledger: &Path, args: &RunHandoverArgs) -> Result<(), Failure> {
         identity: Some(file),
         require_tower: args.require_tower,
         do_not_require_vote_history: false,
+        account: Default::default(),
         format: args.window.format,
     };
     set_identity(ledger, &takeover)

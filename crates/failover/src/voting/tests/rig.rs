@@ -88,7 +88,7 @@ impl Rig {
         let identity = keyring.hold_identity(Keypair::new_from_array([3; 32]));
         keyring.add_voter(voter());
         let (vote_account, instance, kv) = (Pubkey::new_from_array([9; 32]), InstanceId([number; 16]), store.clone());
-        let open = move |identity: &Pubkey| {
+        let open = move |identity: &Pubkey, _| {
             let limits = Limits { call_deadline: Duration::from_secs(1), write_timeout: Duration::from_secs(1) };
             let vote_account = Some(vote_account);
             let opening =

@@ -98,7 +98,7 @@ impl BlockBuilder {
     pub fn new(shared: Shared, out: ProducerOut, bell: &Doorbell, root: Arc<Bank>) -> io::Result<Self> {
         let pool_config = execute::pool_config(shared.threads.block_production);
         Ok(Self {
-            pool: TransactionPool::new(pool_config, shared.leading.tips.as_ref(), shared.node_state.clone()),
+            pool: TransactionPool::new(pool_config, shared.leading.tips().as_deref(), shared.node_state.clone()),
             shared,
             out,
             workers: Workers::start(pool_config, bell, Job::run)?,

@@ -62,6 +62,7 @@ impl RelayLink {
     /// Exchanges `Hello` frames, and returns the peer's. Fails unless the peer is a different process with the same
     /// vote account and genesis hash as ours.
     pub async fn handshake(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<Hello> {
+        self.check_vote_account()?;
         write_frame(stream, &Frame::Hello(self.hello)).await?;
         let refusal = match read_frame(stream).await? {
             Some(Frame::Hello(other)) if other.genesis_hash != self.hello.genesis_hash => "is on another cluster",
@@ -99,6 +100,12 @@ impl RelayLink {
         error
     }
 
+    /// Fails while this node serves another validator than the one that its relay belongs to.
+    fn check_vote_account(&self) -> io::Result<()> {
+        let is_configured = self.node_state.vote_account() == self.node_state.configured_vote_account;
+        if is_configured { Ok(()) } else { Err(io::Error::other("this machine serves another vote account")) }
+    }
+
     fn report(&self, peer: InstanceId, is_up: bool) {
         self.out.role.offer(RoleInput::Failover(FailoverInput::Link { peer, is_up }));
     }
@@ -115,6 +122,7 @@ impl RelayLink {
 
     async fn receive(&self, peer: InstanceId, input: &mut (impl AsyncRead + Unpin)) -> io::Result<Infallible> {
         loop {
+            self.check_vote_account()?;
             // A full queue drops the item and counts it in its own metric.
             let counter = match self.next_frame(peer, input).await? {
                 Some(Frame::Heartbeat) => continue,
@@ -157,6 +165,7 @@ impl RelayLink {
                 _ = heartbeat.tick() => Ok(Frame::Heartbeat),
                 frame = next_of(transactions) => frame,
             };
+            self.check_vote_account()?;
             let mut dropped = match first {
                 Ok(frame) => u64::from(!frame.write(&mut batch)),
                 Err(RecvError::Lagged(count)) => count,

@@ -40,7 +40,7 @@ impl Ownership {
 
 /// Returns whether `leader` is our validator. A standby has another identity, and recognizes it by the vote account.
 pub fn is_own_leader(node_state: &NodeState, leader: &SlotLeader) -> bool {
-    Some(leader.vote) == node_state.vote_account || leader.identity == **node_state.identity.load()
+    Some(leader.vote) == node_state.vote_account() || leader.identity == **node_state.identity.load()
 }
 
 /// Returns whether all votes and shreds should go to the failover partner. `tip` is the newest replayed slot, and

@@ -81,7 +81,7 @@ impl ReplayStage {
             return Ok(());
         }
         let node_state = &self.shared.node_state;
-        let own = node_state.vote_account.and_then(|account| bank.vote_accounts().get(&account).cloned());
+        let own = node_state.vote_account().and_then(|account| bank.vote_accounts().get(&account).cloned());
         let voted = own.and_then(|account| account.state().last_voted_slot());
         if let Some(slot) = voted.filter(|slot| node_state.own_votes.is_foreign(*slot, |_| true)) {
             self.report_twin(slot);

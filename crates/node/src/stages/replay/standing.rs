@@ -13,7 +13,7 @@ use {
 impl ReplayStage {
     pub(super) fn check_standing(&self, root: &Bank) {
         let node_state = &self.shared.node_state;
-        let Some(vote_account) = node_state.vote_account.filter(|_| root.is_alpenglow()) else { return };
+        let Some(vote_account) = node_state.vote_account().filter(|_| root.is_alpenglow()) else { return };
         let report = AdmissionReport {
             recent: node_state.metrics.finalized_slots.recent_inclusion(),
             ..report(root, &vote_account)

@@ -5,7 +5,7 @@ use {
     super::stage_io::StageIo,
     crate::topology::RoleInput,
     crossbeam_channel::{Sender, bounded},
-    std::{io, thread},
+    std::{io, sync::Arc, thread},
     tandem_env::{BlockingSender, exit::Failure, wall_clock},
     tandem_etcd::EtcdKv,
     tandem_failover::{AutoSetup, BackgroundRequest},
@@ -31,6 +31,8 @@ pub(super) struct BackgroundRequests {
     heartbeats: Sender<BackgroundRequest>,
     probes: Sender<BackgroundRequest>,
     presence: Sender<BackgroundRequest>,
+    /// A token whose end tells the threads to discard their answers, which are then about another identity.
+    _in_use: Arc<()>,
 }
 
 /// The threads that write heartbeats to etcd. Calls overlap, so that a slow one does not delay the next.
@@ -39,6 +41,7 @@ const HEARTBEAT_THREADS: usize = 6;
 impl BackgroundRequests {
     /// Starts the threads that call etcd. `vote_keys` extends the identity's etcd keys by that of the vote history.
     fn start(shared_store: &SharedStore, vote_keys: &Keys, role: &BlockingSender<RoleInput>) -> io::Result<Self> {
+        let in_use = Arc::new(());
         let spawn = |name: &str,
                      kv: &EtcdKv,
                      keys: &Keys,
@@ -47,11 +50,12 @@ impl BackgroundRequests {
          -> io::Result<Sender<BackgroundRequest>> {
             let (queue, inbox) = bounded::<BackgroundRequest>(capacity);
             for _ in 0..threads {
-                let (inbox, role) = (inbox.clone(), role.clone());
+                let (inbox, role, in_use) = (inbox.clone(), role.clone(), Arc::downgrade(&in_use));
                 let (mut kv, keys, instance) = (kv.clone(), keys.clone(), shared_store.instance);
                 thread::Builder::new().name(name.into()).spawn(move || {
                     for request in inbox {
                         let answer = request.run(&mut kv, &keys, instance, wall_clock());
+                        let answer = answer.filter(|_| in_use.strong_count() > 0);
                         if answer.is_some_and(|answer| role.send(RoleInput::Failover(answer)).is_err()) {
                             return;
                         }
@@ -64,6 +68,7 @@ impl BackgroundRequests {
             heartbeats: spawn("heartbeat", &shared_store.kv, &shared_store.keys, HEARTBEAT_THREADS, 1)?,
             probes: spawn("store-probe", &shared_store.kv.repeating(), vote_keys, 1, 1)?,
             presence: spawn("presence", &shared_store.kv, &vote_keys.clone().of_chain(Default::default()), 1, 2)?,
+            _in_use: in_use,
         })
     }
 
@@ -83,7 +88,7 @@ impl StageIo {
     pub(super) fn start_background(&mut self, shared_store: SharedStore) -> Option<AutoSetup> {
         let node_state = &self.shared.node_state;
         let fork = node_state.chain.load().finalized.hard_forks().into_iter().map(|(slot, _)| slot).max();
-        let vote_keys = match node_state.vote_account {
+        let vote_keys = match node_state.vote_account() {
             Some(account) => {
                 shared_store.keys.clone().for_account(&account).of_chain(tandem_fence::records::ChainKey {
                     fork,

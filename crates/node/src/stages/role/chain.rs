@@ -58,7 +58,7 @@ impl ChainWatch {
         let chain = node_state.chain.load();
         let bank = chain.processed.clone();
         let (others, own) = (node_state.others_tip.load(Relaxed), node_state.own_vote_seen.load(Relaxed));
-        let holds = |part, of| node_state.vote_account.is_some_and(|account| holds_share(&bank, &account, part, of));
+        let holds = |part, of| node_state.vote_account().is_some_and(|account| holds_share(&bank, &account, part, of));
         let awaits_others = self.awaited.as_mut().is_some_and(|awaited| awaited.is_awaited(now, shared));
         let facts = ClusterSample {
             tip: bank.slot(),
@@ -102,7 +102,7 @@ impl ChainWatch {
             is_halted: assessment.is_halted,
             root_needs_us: assessment.root_needs_us,
             own_vote_on_chain: node_state
-                .vote_account
+                .vote_account()
                 .and_then(|account| bank.vote_accounts().get(&account)?.state().last_voted_slot())
                 .filter(|slot| *slot > self.first || self.first == 0),
             own_vote_in_gossip: Some(node_state.own_vote_seen.load(Relaxed)).filter(|slot| *slot > self.first),
@@ -138,7 +138,7 @@ pub fn candidate(shared: &Shared, keyring: &Keyring, with: Option<OfferedKey<'_>
     let node_state = &shared.node_state;
     let chain = node_state.chain.load();
     let (root, tip) = (&chain.finalized, &chain.processed);
-    let account = node_state.vote_account;
+    let account = node_state.vote_account();
     let may_vote_in = |slot| account.is_some_and(|it| may_vote(tip, slot, &it, tip.bls_key(&it, slot), keyring, with));
     let authorized_voter_held = may_vote_in(tip.slot());
     let epoch_end = tip.epoch_schedule().get_last_slot_in_epoch(tip.epoch());
@@ -157,7 +157,7 @@ pub fn candidate(shared: &Shared, keyring: &Keyring, with: Option<OfferedKey<'_>
 pub fn voter_keys(shared: &Shared, keyring: &Keyring, identity: &Pubkey) -> VoterKeys {
     let tip = shared.node_state.chain.load().processed.clone();
     let accounts = tip.vote_accounts();
-    let found = shared.node_state.vote_account.and_then(|account| Some((account, accounts.get(&account)?.state())));
+    let found = shared.node_state.vote_account().and_then(|account| Some((account, accounts.get(&account)?.state())));
     let Some((account, state)) = found else { return VoterKeys::Unknown };
     let is_missing = |epoch: &u64| {
         let slot = tip.epoch_schedule().get_first_slot_in_epoch(*epoch);

@@ -50,7 +50,7 @@ impl RoleStage {
     /// Samples whether our votes and blocks land. It reads only confirmed blocks, as peers may never see the others.
     pub(super) fn sample_chain(&mut self, now: MonoTime) {
         let node_state = &self.io.shared.node_state;
-        let Some(account) = &node_state.vote_account else { return };
+        let Some(account) = &node_state.vote_account() else { return };
         let chain = node_state.chain.load();
         let is_admitted = node_state.standing.load().as_deref().is_none_or(|standing| standing.counts);
         if let Some(block) = self.health.sample_votes(now, &chain.confirmed, account, is_admitted) {

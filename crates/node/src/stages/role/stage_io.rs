@@ -172,7 +172,7 @@ impl RoleIo for StageIo {
         let node_state = &self.shared.node_state;
         let bank = node_state.chain.load().processed.clone();
         let hash_of = |slot| chain::hash_of(node_state, &bank, slot);
-        tower::from_chain(&bank, node_state.root.load(Relaxed), node_state.vote_account, hash_of)
+        tower::from_chain(&bank, node_state.root.load(Relaxed), node_state.vote_account(), hash_of)
     }
 
     fn watch_identity(&mut self, identity: Pubkey) -> Result<Option<AutoSetup>, Failure> {

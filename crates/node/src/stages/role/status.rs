@@ -25,7 +25,7 @@ impl RoleStage {
             role: machine.role().to_string(),
             identity: identity.to_string(),
             pair_identity: machine.identity().map(|identity| identity.to_string()),
-            vote_account: node_state.vote_account.map(|account| account.to_string()),
+            vote_account: node_state.vote_account().map(|account| account.to_string()),
             term: machine.term().map(|term| term.0),
             tip: chain.processed.slot(),
             cluster_tip: node_state.cluster_tip.load(Relaxed).max(chain.processed.slot()),
@@ -122,6 +122,11 @@ impl RoleStage {
         reply: Reply,
         outcome: Result<HandoverReport, RoleRefusal>,
     ) -> Result<(), Failure> {
+        // An unanswered claim may have succeeded, so its vote account stays too.
+        if outcome.as_ref().err().is_none_or(|refusal| refusal.kind == RefusalKind::Unresolved) {
+            self.accounts.keep_change();
+        }
+        self.undo_refused_change(now)?;
         let answer = match outcome {
             Ok(report) => {
                 let identity = self.io.keyring.node().pubkey();
@@ -179,6 +184,7 @@ impl RoleStage {
 
     /// Saves the report of this machine's takeover of the identity for the status, even if no operator requested it.
     fn became_active(&mut self) {
+        self.accounts.keep_change();
         let identity = self.io.keyring.node().pubkey();
         let takeover = self.driver.machine().last_takeover();
         self.io.last_handover = takeover.map(|report| self.io.stopwatch.report(report, identity));

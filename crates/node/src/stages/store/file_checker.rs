@@ -35,12 +35,9 @@ pub(super) enum Verdict {
 const SLOTS_AHEAD_MAX: Slot = 64;
 
 impl FileChecker {
-    /// Returns the slot of our identity's newest vote that has landed or was seen in the cluster.
-    pub(super) fn vote_on_chain(&self) -> Option<Slot> {
-        let bank = self.node_state.chain.load().processed.clone();
-        let account = self.node_state.vote_account;
-        let landed = account.and_then(|account| bank.vote_accounts().get(&account)?.state().last_voted_slot());
-        landed.max(Some(self.node_state.own_vote_seen.load(Relaxed))).filter(|slot| *slot > self.hard_fork.unwrap_or(0))
+    /// Returns the slot of the newest vote of the store's vote account that has landed or was seen in the cluster.
+    pub(super) fn vote_on_chain(&self, store: &VoteStore) -> Option<Slot> {
+        self.node_state.newest_vote_of(store.vote_account()?).filter(|slot| *slot > self.hard_fork.unwrap_or(0))
     }
 
     /// Verifies a vote history or tower file, and compares it with the vote store, last read as `snapshot`.

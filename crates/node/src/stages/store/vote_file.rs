@@ -12,6 +12,7 @@ use {
     super::{
         file_checker::{FileChecker, Verdict},
         file_io::{CurrentFile, read, set_aside, set_aside_unless_changed},
+        left_files::{LeftFile, LeftFiles},
     },
     std::{
         io,
@@ -61,6 +62,7 @@ pub struct LedgerFiles {
     has_stray_file: bool,
     /// The files that an owner with a file store keeps current.
     current: Vec<CurrentFile>,
+    left: LeftFiles,
 }
 
 /// Whether this machine still has to export its votes to agave's vote history or tower file.
@@ -73,7 +75,7 @@ enum PendingWrite {
     Write,
 }
 
-/// How often an owner with etcd looks for an agave vote history or tower file, which would go stale as it votes. The file
+/// How often an owner with etcd looks for an agave vote file, which would go stale as it votes. The file
 /// is removed only when seen twice, so that a backup script that has just exported it can move it away.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
@@ -82,7 +84,7 @@ impl VoteFiles for LedgerFiles {
         if store.term().is_some() && !self.has_other_owner(snapshot) {
             return FileFacts::Nothing;
         }
-        self.update_duty(store.identity(), snapshot);
+        self.update_duty(store, snapshot);
         let mut facts = FileFacts::Nothing;
         for path in self.paths(&store.identity(), self.setup.judge.is_alpenglow) {
             match (self.examine(store, &path), &mut facts) {
@@ -124,7 +126,7 @@ impl VoteFiles for LedgerFiles {
             let paths = self.paths(&store.identity(), self.setup.judge.is_alpenglow);
             self.current = paths.into_iter().map(CurrentFile::new).collect();
             // A store that lacks votes gets its file only with its first vote.
-            let snapshot = store.read().ok().filter(|it| closed_or_voted(it) >= self.setup.judge.vote_on_chain());
+            let snapshot = store.read().ok().filter(|it| closed_or_voted(it) >= self.setup.judge.vote_on_chain(store));
             self.keep_current(snapshot.and_then(|snapshot| store.vote_file(&snapshot).ok()?));
         }
         Ok(merged)
@@ -149,6 +151,7 @@ impl VoteFiles for LedgerFiles {
 
     fn tidy_up(&mut self) {
         self.current.iter_mut().for_each(CurrentFile::prepare);
+        self.left.sweep(&self.setup.judge.node_state);
     }
 
     fn stopped_voting(&mut self, store: &mut VoteStore) {
@@ -197,6 +200,7 @@ impl LedgerFiles {
             started_at: SystemTime::now(),
             has_stray_file: false,
             current: Vec::new(),
+            left: LeftFiles::default(),
         }
     }
 
@@ -235,14 +239,14 @@ impl LedgerFiles {
             && owner.is_some_and(|owner| !owner.released && owner.instance != self.setup.instance)
     }
 
-    fn update_duty(&mut self, identity: Pubkey, snapshot: &StoreSnapshot) {
-        if self.identity.replace(identity) != Some(identity) {
+    fn update_duty(&mut self, store: &VoteStore, snapshot: &StoreSnapshot) {
+        if self.identity.replace(store.identity()) != self.identity {
             let has_died = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
             self.duty = if has_died { PendingWrite::WriteIfAbsent } else { PendingWrite::None };
         }
         if snapshot.is_sealed
             || self.has_other_owner(snapshot)
-            || self.setup.judge.vote_on_chain() > closed_or_voted(snapshot)
+            || self.setup.judge.vote_on_chain(store) > closed_or_voted(snapshot)
         {
             self.duty = PendingWrite::None;
         }
@@ -257,7 +261,7 @@ impl LedgerFiles {
         };
         let name = path.display();
         // The chain is read first, or a vote in between would make a sound store look outdated.
-        let on_chain = self.setup.judge.vote_on_chain();
+        let on_chain = self.setup.judge.vote_on_chain(store);
         let unreadable = |error| FileFacts::Unusable(format!("{name} cannot be compared with the store: {error}"));
         let snapshot = store.read().map_err(unreadable)?;
         let has_crashed = !self.setup.is_shared && snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
@@ -306,7 +310,7 @@ impl LedgerFiles {
             Err(_) if self.duty == PendingWrite::None => return Ok(None),
             other => other.map_err(|error| format!("the votes cannot be read for agave's file: {error}"))?,
         };
-        self.update_duty(store.identity(), &snapshot);
+        self.update_duty(store, &snapshot);
         if self.duty == PendingWrite::WriteIfAbsent {
             // This sets the dead process's file aside if a power cut has left it stale.
             self.inspect(store, &snapshot);
@@ -329,6 +333,9 @@ impl LedgerFiles {
                     tracing::error!("{reason}");
                 }
                 return Err(failed(Failure::caused(Status::Failed, &error).what));
+            }
+            if let Some(&account) = store.vote_account() {
+                self.left.0.insert(path.clone(), LeftFile { account, last_slot: closed_or_voted(&snapshot), bytes });
             }
             tracing::info!("wrote {}: last vote {}", path.display(), file.last_vote().unwrap_or(0));
         }

@@ -88,7 +88,7 @@ impl VotedBlocks {
 
     fn is_indispensable(&self) -> bool {
         let bank = self.node_state.chain.load().processed.clone();
-        let Some((vote_account, stakes)) = self.node_state.vote_account.zip(bank.epoch_stakes(bank.epoch())) else {
+        let Some((vote_account, stakes)) = self.node_state.vote_account().zip(bank.epoch_stakes(bank.epoch())) else {
             return false;
         };
         let (own, total) = (u128::from(stakes.vote_account_stake(&vote_account)), u128::from(stakes.total_stake()));

@@ -142,7 +142,7 @@ pub struct VotePath {
 impl VotePath {
     /// Starts the voting stage and the store stage for the leader's identity, reading from `links`.
     pub fn new(world: &World, links: (Rx<VotingInput>, Rx<StoreRequest>), open: OpenStore, owner: OwnerInfo) -> Self {
-        let (keys, vote_account) = (world.keyring.vote_keys(), world.shared.node_state.vote_account);
+        let (keys, vote_account) = (world.keyring.vote_keys(), world.shared.node_state.vote_account());
         let identity = Some(leader().pubkey());
         let setup = StoreSetup { keys: keys.clone(), open, owner, vote_account, identity, wall_clock };
         let store = StoreStage::new(StoreOut::of(&world.writers), links.1, setup).expect("an open store");

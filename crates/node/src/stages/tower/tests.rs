@@ -9,6 +9,7 @@ use {
         },
         topology::{Readers, VoteOut},
     },
+    std::sync::atomic::Ordering::Relaxed,
     tandem_chain::ChainEvent,
     tandem_failover::{Takeover, VoteRequestId},
     tandem_types::{BlockId, Hash, Signer, Term},

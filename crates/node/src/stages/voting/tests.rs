@@ -50,7 +50,7 @@ impl Case {
     /// Creates a fixture whose vote store is open, but which does not own the identity.
     fn new() -> Self {
         Self::over(|kv, memory| {
-            Box::new(move |_| Ok((kv.open(THIS), Box::new(memory.clone()) as Box<dyn LastSeenStorage>)))
+            Box::new(move |_, _| Ok((kv.open(THIS), Box::new(memory.clone()) as Box<dyn LastSeenStorage>)))
         })
     }
 

@@ -193,7 +193,7 @@ impl Intake {
         let ranks = root.ranks(vote.slot()).map_err(|_| DropReason::Epoch)?;
         let rank = ranks.rank_of(node).ok_or(DropReason::NoVoter)?;
         let voter = &ranks.voters()[rank];
-        let is_own = Some(voter.vote) == self.shared.node_state.vote_account;
+        let is_own = Some(voter.vote) == self.shared.node_state.vote_account();
         let stakes = Stakes { voter: voter.stake, total: ranks.total_stake() };
         Ok(PendingVote { rank, node: *node, key: voter.key, stakes, signature, received_at: None, is_own, is_paid })
     }

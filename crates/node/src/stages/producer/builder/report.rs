@@ -20,7 +20,7 @@ impl BlockBuilder {
         timeline: BlockDetail,
         transactions: usize,
     ) {
-        let by_tips = self.shared.leading.tips.map(|programs| tips.settle(bank, &programs)).unwrap_or_default();
+        let by_tips = self.shared.leading.tips().map(|programs| tips.settle(bank, &programs)).unwrap_or_default();
         let supplier = self.supplier.as_ref().filter(|supplier| tips.builder() == Some(supplier.terms.builder));
         let source = match supplier.map(|supplier| supplier.service) {
             _ if bam.has_committed => Source::Bam,

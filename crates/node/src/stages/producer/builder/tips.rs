@@ -79,7 +79,7 @@ impl BlockBuilder {
     /// Queues a tip crank if the tip receiver or block builder must change. It waits for the block's final parent,
     /// because a switch of the parent would discard the crank.
     pub(super) fn steer_tips(&mut self) {
-        while let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) {
+        while let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips()) {
             let (bank, tips) = (open.making.bank(), &mut open.tips);
             if open.is_optimistic || !matches!(tips.state, TipState::NotOurs | TipState::Ours { .. }) {
                 return;
@@ -102,9 +102,9 @@ impl BlockBuilder {
 
     /// Queues the tip crank transaction for `builder`. Returns a result only if none is needed or it cannot be queued.
     fn queue_crank(&mut self, builder: BuilderFee) -> Option<Result<(), String>> {
-        let (open, programs) = (self.open.as_mut()?, self.shared.leading.tips.as_ref()?);
+        let (open, programs) = (self.open.as_mut()?, &self.shared.leading.tips()?);
         let bank = open.making.bank();
-        let Some(crank) = plan(bank, programs, self.shared.node_state.vote_account, builder) else {
+        let Some(crank) = plan(bank, programs, self.shared.node_state.vote_account(), builder) else {
             return Some(Err("the tip payment program has no configuration account on this cluster".to_owned()));
         };
         if !crank.is_needed() {
@@ -118,12 +118,12 @@ impl BlockBuilder {
 
     /// Reads the actual tip receiver from the bank after a tip crank, and raises a problem if the crank failed.
     fn end_crank(&mut self, result: Result<(), String>) {
-        let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips) else { return };
+        let (Some(open), Some(programs)) = (&mut self.open, &self.shared.leading.tips()) else { return };
         let TipState::Cranking(wanted) = open.tips.state else { return };
         let (bank, tips, node_state) = (open.making.bank(), &mut open.tips, &self.shared.node_state);
         let is_ours = |builder: &BuilderFee| {
             builder.percent <= self.shared.leading.builder_percent_max
-                && plan(bank, programs, node_state.vote_account, *builder).is_some_and(|crank| !crank.is_needed())
+                && plan(bank, programs, node_state.vote_account(), *builder).is_some_and(|crank| !crank.is_needed())
         };
         let builder = payment_state(bank, programs).map(|state| state.builder).filter(is_ours);
         let balance = tip_balance(bank, programs);

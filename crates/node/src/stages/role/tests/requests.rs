@@ -86,7 +86,7 @@ impl Case {
         let kv = TestKv::new(&world);
         let open: OpenStore = {
             let kv = kv.clone();
-            Box::new(move |_| Ok((kv.open(THIS), Box::new(TestLastSeen::default()) as Box<dyn LastSeenStorage>)))
+            Box::new(move |_, _| Ok((kv.open(THIS), Box::new(TestLastSeen::default()) as Box<dyn LastSeenStorage>)))
         };
         let instance = InstanceId([THIS; 16]);
         let owner = OwnerInfo {
@@ -203,7 +203,12 @@ impl Case {
 
     fn ask(&self, keypair: Keypair, require_tower: bool) -> oneshot::Receiver<Result<HandoverReport, AdminError>> {
         let (reply, answer) = oneshot::channel();
-        self.deliver(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(require_tower), reply }));
+        self.deliver(RoleInput::Request(RoleRequest::SetIdentity {
+            keypair,
+            flags: flags(require_tower),
+            account: None,
+            reply,
+        }));
         answer
     }
 

@@ -111,7 +111,12 @@ impl Bench {
     /// Runs `set-identity` while nobody owns the identity, and returns the permit for signing votes and blocks.
     fn promote(&mut self, term: u64) -> Permit {
         let (reply, mut answer) = oneshot::channel();
-        self.send(RoleInput::Request(RoleRequest::SetIdentity { keypair: leader(), flags: flags(false), reply }));
+        self.send(RoleInput::Request(RoleRequest::SetIdentity {
+            keypair: leader(),
+            flags: flags(false),
+            account: None,
+            reply,
+        }));
         let read = self.wanted().into_iter().find_map(|command| match command {
             StoreCommand::Read { read } => Some(read),
             _other => None,
@@ -247,7 +252,7 @@ fn a_key_that_was_refused_is_not_kept() {
     for _ in 0..3 {
         let (reply, mut answer) = oneshot::channel();
         let keypair = Keypair::new_from_array([77; 32]);
-        bench.send(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(false), reply }));
+        bench.send(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(false), account: None, reply }));
         let refused = answer.try_recv().expect("answered").expect_err("a stranger's identity");
         assert_eq!(refused.status, 5);
     }
@@ -263,7 +268,12 @@ fn a_key_that_another_node_speaks_under_is_refused() {
     contact.set_socket(SocketTag::Gossip, ([127, 0, 0, 2], 8_001).into()).expect("an address");
     bench.world.set_peers([contact]);
     let (reply, mut answer) = oneshot::channel();
-    bench.send(RoleInput::Request(RoleRequest::SetIdentity { keypair: secondary, flags: flags(false), reply }));
+    bench.send(RoleInput::Request(RoleRequest::SetIdentity {
+        keypair: secondary,
+        flags: flags(false),
+        account: None,
+        reply,
+    }));
     let refused = answer.try_recv().expect("answered").expect_err("that one would be sent nothing any more");
     assert!(refused.reason.contains("127.0.0.2:8001"), "{refused:?}");
     assert!(refused.remedy.as_ref().is_some_and(|remedy| remedy.contains("solana-keygen new")), "{refused:?}");

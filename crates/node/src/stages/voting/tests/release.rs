@@ -17,7 +17,7 @@ fn nothing_is_recorded_after_a_release() {
 fn folder_for_all_but(stranger: Pubkey) -> Case {
     Case::over(move |_, memory| {
         let folder = tempfile::tempdir().expect("a folder");
-        Box::new(move |identity| {
+        Box::new(move |identity, _| {
             let kv = FileKv::open(folder.path()).map_err(|error| Failure::caused(Status::Failed, &error))?;
             if *identity == stranger {
                 return Err(Failure::refused("the store is another's").remedy("give it its own"));
