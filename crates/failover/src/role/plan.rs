@@ -6,7 +6,7 @@ mod tests;
 use {
     super::RoleDriver,
     std::time::Duration,
-    tandem_coordination::facts::StoreFacts,
+    tandem_coordination::{facts::StoreFacts, fallback::WITH_AGAVE},
     tandem_monitor::chain::Candidate,
     tandem_role::{
         event::{RefusalKind, RoleRefusal, RoleState},
@@ -52,7 +52,9 @@ impl RoleDriver {
     }
 
     fn quarantine_objection(&self) -> Option<RoleRefusal> {
-        Some(RoleRefusal { kind: RefusalKind::Quarantined, reason: self.machine.quarantine()?.into(), remedy: RECOVER })
+        let reason = self.machine.quarantine()?;
+        let remedy = if reason == WITH_AGAVE { "nothing was claimed" } else { RECOVER };
+        Some(RoleRefusal { kind: RefusalKind::Quarantined, reason: reason.into(), remedy })
     }
 
     fn busy_objection(&self) -> Option<RoleRefusal> {
