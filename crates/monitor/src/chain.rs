@@ -77,6 +77,8 @@ pub struct Candidate {
     pub authorized_voter_held: bool,
     /// The last slot of the tip's epoch, if this node lacks the authorized voter of the next epoch.
     pub voter_held_until: Option<Slot>,
+    /// Whether the identity that this node holds has stake, through any vote account.
+    pub is_staked: bool,
 }
 
 impl Candidate {

@@ -79,6 +79,7 @@ impl NodeView {
             vote_account_node: Some(chain.account.identity(self.root)),
             authorized_voter_held: with == Some(&voter) || self.keyring.holds_voter(&voter),
             voter_held_until: None,
+            is_staked: true,
         }
     }
 

@@ -33,7 +33,7 @@ impl Machine {
             // An account that does not exist can still be created, so the node waits for it.
             let exists = candidate.vote_account_node.and(candidate.node_at_tip).is_some();
             let is_anothers = must_report && exists && !candidate.names(&identity);
-            if is_anothers && self.config.store_is_exclusive {
+            if is_anothers && self.config.store_is_exclusive && !candidate.is_staked {
                 (self.config.role, self.is_starting) = (ConfiguredRole::Secondary, false);
                 self.standby_identity = identity;
                 self.out.push(Effect::SwitchNodeIdentity(NodeIdentity::StandbyAs(identity)));

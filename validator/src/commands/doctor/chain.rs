@@ -129,7 +129,7 @@ fn owner_of(target: &DoctorTarget<'_>, keys: &LocalKeys, state: &VoteAccountInfo
         Some(own) if own != state.node && !is_secondary && has_file_store => Finding::warn(
             subject,
             fact,
-            format!("--identity is {own}: this machine stands by as a spare"),
+            format!("--identity is {own}: this machine stands by as a spare, or exits if that key has stake"),
             "to vote from the start, give the identity's own key; on a spare, add --no-check-vote-account",
         ),
         Some(own) if own != state.node && !is_secondary => Finding::fail(

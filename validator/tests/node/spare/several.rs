@@ -94,6 +94,7 @@ fn serve_two_in_turn(spec: ClusterSpec) -> Result<(), Failure> {
     // A restart begins with the configured validator, although the store has only the other's votes.
     cluster.kill("b");
     cluster.join("b")?;
+    cluster.until("the unwatched file is gone", |it| Ok((!file_of(it, "c", "b").exists()).then_some(())))?;
     assert_serves(&cluster, "b", "a", "STANDBY")?;
     vote_as(&mut cluster, "c", "b", &format!("--commission-bps 300 {AS_C}"))?;
     bring_file(&cluster, "c", "b", "c")?;
@@ -102,6 +103,7 @@ fn serve_two_in_turn(spec: ClusterSpec) -> Result<(), Failure> {
     bring_file(&cluster, "a", "a", "b")?;
     vote_as(&mut cluster, "a", "b", "@a-identity.json")?;
     assert!(file_of(&cluster, "c", "b").exists());
+    cluster.fails("b", "set-identity @c-identity.json", REFUSED, &["name it with --vote-account"])?;
     vote_as(&mut cluster, "c", "c", "@c-identity.json")?;
     cluster.until("the outdated file is gone", |it| Ok((!file_of(it, "c", "b").exists()).then_some(())))?;
     wait_for_commission(&mut cluster, "a", 800)?;

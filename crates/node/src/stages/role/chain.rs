@@ -149,6 +149,10 @@ pub fn candidate(shared: &Shared, keyring: &Keyring, with: Option<OfferedKey<'_>
         node_at_tip: account.and_then(|account| tip.vote_accounts().get(&account).map(|account| *account.node())),
         authorized_voter_held,
         voter_held_until: (authorized_voter_held && !may_vote_in(epoch_end.saturating_add(1))).then_some(epoch_end),
+        is_staked: keyring
+            .identity()
+            .zip(root.epoch_stakes(root.epoch()))
+            .is_some_and(|(identity, stakes)| stakes.staked_nodes().get(&identity).is_some_and(|stake| *stake > 0)),
     }
 }
 

@@ -86,6 +86,12 @@ impl RoleStage {
         let root = self.io.shared.node_state.chain.load().finalized.clone();
         let is_configured =
             || present.address != configured.address && root.identity_of(&configured.address) == Some(*key);
+        // Such a request would otherwise count as one for an unstaked key, and silence the present validator.
+        let is_for_present = asked.as_ref().map_or(!is_configured(), |asked| asked.address == present.address);
+        let served = self.accounts.by_identity.get(key).filter(|own| is_for_present && **own != present.address);
+        if let Some(own) = served.filter(|_| root.identity_of(&present.address) != Some(*key)) {
+            return Err(refuse(format!("{key} is the identity of vote account {own}"), "name it with --vote-account"));
+        }
         let wanted = match asked {
             Some(asked) => apply(&asked, if asked.address == present.address { present } else { configured })?,
             // Tools that know nothing of the other validators give only the key.

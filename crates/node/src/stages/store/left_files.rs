@@ -2,7 +2,11 @@
 
 use {
     super::file_io::{read, set_aside_unless_changed},
-    std::{collections::BTreeMap, path::PathBuf},
+    std::{
+        collections::BTreeMap,
+        fs,
+        path::{Path, PathBuf},
+    },
     tandem_node_state::NodeState,
     tandem_types::{Pubkey, Slot},
 };
@@ -16,6 +20,12 @@ pub(super) struct LeftFile {
     /// The highest slot for which the file has a vote, or forbids new ones.
     pub last_slot: Option<Slot>,
     pub bytes: Vec<u8>,
+}
+
+/// Returns the identities whose vote stores this machine has opened, by their `seen-<identity>.json` in the ledger.
+pub(super) fn served_identities(ledger: &Path) -> Vec<Pubkey> {
+    let names = fs::read_dir(ledger).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    names.filter_map(|name| name.to_str()?.strip_prefix("seen-")?.strip_suffix(".json")?.parse().ok()).collect()
 }
 
 impl LeftFiles {

@@ -313,5 +313,6 @@ fn candidate(words: &Words) -> Candidate {
         },
         authorized_voter_held: !words.has("no-voter"),
         voter_held_until: words.number("voter-until"),
+        is_staked: words.has("staked"),
     }
 }
