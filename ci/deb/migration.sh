@@ -137,10 +137,10 @@ kill_owner() {
 
 go_back() {
   local stop
-  stop=$(printed pair 'sudo systemctl disable --now tandem-validator')
+  stop=$(printed agave 'sudo systemctl disable --now tandem-validator')
   as_operator 2 "$stop"
   as_operator 1 "$stop"
-  as_operator 1 "set -e; $(printed pair 'sudo -u sol validator vote-history export')" || fail 'going back'
+  as_operator 1 "set -e; $(printed agave 'sudo -u sol validator vote-history export')" || fail 'going back'
   votes 'agave again' "$account"
   on 1 'systemctl stop sol'
 }

@@ -327,7 +327,7 @@ fallback() {
   spare 11
   start_agave 11
   refused 'cannot write' validator pair apply --fallback 10.0.0.11 || fail "another user than agave's was accepted"
-  typed pair 'validator pair apply --fallback' 's/10\.0\.0\.[0-9]*/10.0.0.11/' || fail 'installing the fallback'
+  typed agave 'validator pair apply --fallback' 's/10\.0\.0\.[0-9]*/10.0.0.11/' || fail 'installing the fallback'
   until_true 600 'agave could take over' is_fallback_ready
   # A pause of 2 s is ten slots.
   costs 0 10 'leave for agave' validator pair leave
@@ -338,7 +338,7 @@ fallback() {
   free 'apply while only agave runs' validator pair apply --renew-certificates
   costs 0 10 'return from agave' validator pair return
   validator pair explain | grep '^Cost: .* lost' || fail 'explain does not know the cost of the return'
-  free 'remove the fallback' typed pair 'validator pair apply --no-fallback'
+  free 'remove the fallback' validator pair apply --no-fallback
   on 11 '[ ! -e /etc/tandem-fallback ] && systemctl is-active --quiet agave' || fail 'keys are left, or agave is off'
   power_off 11
 }

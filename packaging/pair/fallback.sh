@@ -3,11 +3,18 @@
 fallback_dir=/etc/tandem-fallback
 fallback_unit=/etc/systemd/system/tandem-fallback.service
 
+# Runs a command as the owner of the file $1, because that user decides what the file makes the command do.
+as_owner_of() {
+  owner=$(stat -c %U "$1")
+  shift
+  (cd / && setpriv --reuid "$owner" --regid "$(id -g "$owner")" --init-groups "$@")
+}
+
 # Runs a subcommand of `validator fallback`, with the validator's configuration unless the service is installed here.
 fallback_cli() {
   config=$fallback_dir/fallback.toml
   [ -e "$config" ] || config=/etc/tandem/validator.toml
-  validator --config "$config" fallback "$@" --identity "${config%/*}/validator-keypair.json"
+  as_owner_of "$config" validator --config "$config" fallback "$@" --identity "${config%/*}/validator-keypair.json"
 }
 
 fallback_facts() {
@@ -52,9 +59,11 @@ remove_fallback() {
   if [ -e $fallback_unit ]; then
     systemctl stop tandem-fallback
     # The service may have sealed the store since it was last looked at.
-    case $(fallback_cli status --output json 2>/dev/null || true) in *'"seal":{'*)
-      systemctl start tandem-fallback
-      fail 'agave has just taken over: run "validator pair return", and then this command again' ;;
+    case $(fallback_cli status --output json 2>/dev/null || true) in
+      *'"seal":null'*) ;;
+      *)
+        systemctl start tandem-fallback
+        fail 'agave has just taken over, or etcd does not answer it: see "validator pair status", and repeat this' ;;
     esac
     systemctl disable --quiet tandem-fallback
   fi
@@ -66,7 +75,8 @@ remove_fallback() {
 is_agave_off() {
   [ -d $fallback_dir ] || return 0
   lock=$(agave_ledger $fallback_dir)/ledger.lock
-  [ "$lock" != /ledger.lock ] && { [ ! -e "$lock" ] || flock --nonblock --shared "$lock" true; }
+  [ "$lock" != /ledger.lock ] || return 1
+  [ ! -e "$lock" ] || as_owner_of $fallback_dir/fallback.toml timeout 5 flock --nonblock --shared "$lock" true
 }
 
 # If the drill is interrupted, systemd's watchdog restarts the frozen validator.

@@ -15,5 +15,5 @@ mod tests;
 
 pub use {
     io::{AgaveStatus, FallbackIo},
-    service::{Service, Settings},
+    service::{FOREIGN_SEAL, Service, Settings},
 };

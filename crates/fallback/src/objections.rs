@@ -30,7 +30,7 @@ pub(crate) fn check_agave(agave: &AgaveStatus, shred_version: Option<u16>) -> Re
 /// Fails if agave could vote by itself after a restart.
 pub(crate) fn check_start(agave: &AgaveStatus) -> Result<(), String> {
     let text = "agave's --identity is the staked key or cannot be read, so it could vote beside the pair after any \
-                restart; start it with an unstaked keypair file that this service can read";
+                restart; give it the absolute path of an unstaked keypair file that this service can read";
     if agave.may_start_staked { Err(text.into()) } else { Ok(()) }
 }
 

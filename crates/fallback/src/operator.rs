@@ -21,6 +21,19 @@ pub fn request(store: &mut VoteStore, request: Option<&FallbackRequest>) -> Resu
     }
 }
 
+/// Takes the seal from its service, which can then never give agave the identity again. Fails while votes land.
+pub fn disown_seal(store: &mut VoteStore, (tip, last_vote): (Slot, Option<Slot>)) -> Result<(), String> {
+    check_silent(tip, last_vote)?;
+    let snapshot = store.read().map_err(|error| error.to_string())?;
+    let seal = snapshot.facts().is_with_agave().then(FallbackSeal::unknown);
+    store.update_fallback(&snapshot, FallbackState { request: None, seal }).map_err(|error| error.to_string())
+}
+
+fn check_silent(tip: Slot, last_vote: Option<Slot>) -> Result<(), String> {
+    let recent = last_vote.filter(|slot| slot.saturating_add(RECENT_VOTE_SLOTS) >= tip);
+    recent.map_or(Ok(()), |slot| Err(format!("the identity has just voted for slot {slot}, so agave may still run")))
+}
+
 /// Lifts the seal without the service, on an operator's word that agave never runs under the identity again. All slots
 /// that it can have used are given up. `tip` and `last_vote` come from the chain of a node that has caught up.
 pub fn return_without_agave(
@@ -32,9 +45,8 @@ pub fn return_without_agave(
     let snapshot = store.read().map_err(|error| error.to_string())?;
     if snapshot.directives.as_ref()?.fallback.seal.is_none() {
         return Ok(());
-    } else if let Some(slot) = last_vote.filter(|slot| slot.saturating_add(RECENT_VOTE_SLOTS) >= tip) {
-        return Err(format!("the identity has just voted for slot {slot}, so agave may still run"));
     }
+    check_silent(tip, last_vote)?;
     let closed = tip.saturating_add(SLOTS_AHEAD_MAX);
     let reason = format!("an operator has confirmed that agave stays off; slots up to {closed} are closed");
     let request = ClaimRequest::of_fallback(&snapshot, "validator fallback return", tip, reason, at);

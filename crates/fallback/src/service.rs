@@ -1,5 +1,5 @@
 //! Runs the service's loop. Each step asks agave, reads the store, and does the next thing that the stored phase calls
-//! for. Its own memory holds only timers, whose loss makes it wait longer, so it may die at any moment.
+//! for. Safety depends on nothing that it keeps only in memory, so it may die at any moment.
 
 mod give_back;
 mod hand_over;
@@ -53,6 +53,8 @@ pub struct Service {
     /// The agave process that has answered this return's request to step down.
     stepped_down: Option<AgaveProcess>,
     stop: Option<give_back::Stop>,
+    /// The agave process that was seen to lose the identity, in case it ends before the store can record that.
+    silenced: Option<AgaveProcess>,
 }
 
 /// The inputs of one step. agave was asked before the store was read.
@@ -90,6 +92,7 @@ impl Service {
             restarted: None,
             stepped_down: None,
             stop: None,
+            silenced: None,
         }
     }
 
@@ -137,6 +140,9 @@ impl Service {
     fn ask_agave(&mut self, io: &mut impl FallbackIo) -> Result<AgaveStatus, String> {
         let agave = io.agave().map(|agave| {
             self.tip.lasted(agave.tip, io.now());
+            if self.seal.as_ref().is_some_and(|seal| seal.process == Some(agave.process)) {
+                self.silenced = (!agave.has_identity).then_some(agave.process);
+            }
             AgaveStatus { slots_behind: agave.slots_behind.max(self.pair_tip().saturating_sub(agave.tip)), ..agave }
         });
         let (status, seen) = (&mut self.status, agave.as_ref().ok());
@@ -222,7 +228,8 @@ impl<T: PartialEq> Since<T> {
 }
 
 const AWAITS_GAP: &str = "waiting for a gap between the identity's leader windows";
-const FOREIGN_SEAL: &str = "the vote store is sealed for another agave, or the seal's details are lost; stop every \
+/// The objection of a service that cannot return the identity, because the seal is not its own.
+pub const FOREIGN_SEAL: &str = "the vote store is sealed for another agave, or the seal's details are lost; stop every \
     agave that may have the identity, and run `validator pair return --agave-stays-off`";
 
 /// The pauses between steps while nothing happens, and during a move.

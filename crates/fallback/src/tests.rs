@@ -3,7 +3,10 @@
 mod bench;
 
 use {
-    crate::{Service, Settings, operator::return_without_agave},
+    crate::{
+        Service, Settings,
+        operator::{disown_seal, return_without_agave},
+    },
     bench::{Bench, NOW, keys, settings},
     std::time::Duration,
     tandem_bls::{Vote, VoteHistory},
@@ -192,4 +195,23 @@ fn a_lost_agave_keeps_the_identity_until_an_operator_confirms_that_it_stays_off(
     return_without_agave(&mut command, (400, Some(320)), true, NOW).unwrap();
     let store = command.read().unwrap();
     assert_eq!((store.is_sealed, store.votes.unwrap().closed, store.window.unwrap().watermark), (false, 432, 432));
+}
+
+#[test]
+fn a_step_down_during_an_outage_of_etcd_outlasts_a_restart_of_agave() {
+    let mut bench = Bench::with_agave();
+    let memory = bench.crash().etcd.0.lock().unwrap().take();
+    bench.agave.status.has_identity = false;
+    bench.run(1);
+    *bench.restart_agave().etcd.0.lock().unwrap() = memory;
+    assert_eq!((bench.run(20), bench.agave.status.has_identity), (Some(Silenced), false));
+}
+
+#[test]
+fn a_service_that_was_given_up_gives_a_restarted_agave_no_identity() {
+    let mut bench = Bench::with_agave();
+    assert!(disown_seal(&mut bench.etcd.open(3), (130, Some(120))).is_err());
+    disown_seal(&mut bench.etcd.open(3), (150, Some(120))).unwrap();
+    bench.restart_agave().run(20);
+    assert!(!bench.agave.status.has_identity && bench.objection() == crate::FOREIGN_SEAL);
 }

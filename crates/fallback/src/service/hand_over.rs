@@ -24,15 +24,18 @@ impl Service {
             _ if is_asked => false,
             Phase::Silenced => return waiting(SILENCED, SLOW),
             Phase::Offered if is_same_process => io.read_file()?.and_then(|it| it.last_vote()) > seal.last_vote,
+            Phase::Voting if self.silenced == seal.process => true,
             _ => is_same_process,
         };
         if has_stepped_down {
             if self.ask_agave(io).is_ok_and(|agave| agave.has_identity) {
                 return waiting("agave has answered late", Duration::ZERO);
             }
-            return self.store_seal(view, next(Phase::Silenced), SILENCED);
+            return self.store_seal(view, Some(FallbackSeal { phase: Phase::Silenced, ..seal.clone() }), SILENCED);
+        } else if agave.shred_version != seal.shred_version {
+            return Err(RESTARTED.into());
         }
-        check_agave(agave, Some(seal.shred_version))?;
+        check_agave(agave, None)?;
 
         // agave's file has no leader slots, and a fenced owner may still finish those that it has claimed.
         let snapshot = &view.snapshot;
@@ -106,6 +109,8 @@ fn own_file(io: &mut impl FallbackIo, agave: &AgaveStatus) -> Result<VoteFile, S
     Ok(file)
 }
 
+const RESTARTED: &str = "agave is on another chain than when the store was sealed; after a cluster restart, give it \
+    the identity yourself with `agave-validator set-identity`";
 const VOTING: &str = "agave has the identity until an operator brings it back";
 const SILENCED: &str = "an operator has made agave step down, so nobody votes";
 /// A file has no genesis hash, so one that is further ahead of the cluster counts as another chain's.

@@ -113,6 +113,8 @@ impl Run {
             return Some(format!("agave is on another cluster than that of genesis {genesis_hash}; correct its flags"));
         } else if flags.addresses("--vote-account") != [*vote_account] {
             return Some(format!("agave votes for another account; start it with --vote-account {vote_account}"));
+        } else if let Some(Err(error)) = flags.tower_folder() {
+            return Some(format!("agave's --tower cannot be found ({error}); give it as an absolute path"));
         }
         let status = admin.call::<Value>("validatorAdmissionTicketStatus", json!([])).unwrap_or_default();
         let held = if status["voting_enabled"] == false { Vec::new() } else { flags.addresses("--authorized-voter") };
@@ -146,7 +148,7 @@ impl FallbackIo for Agave {
         let (_, slots_behind, mistake) = run.review.insert(review).clone();
         // This answer also shows that all of the above was about the same process.
         let contact: ContactInfo = admin.call("contactInfo", json!([])).map_err(silent)?;
-        self.tower_folder = flags.tower_folder().unwrap_or_else(|| self.ledger.clone());
+        self.tower_folder = flags.tower_folder().and_then(Result::ok).unwrap_or_else(|| self.ledger.clone());
         Ok(AgaveStatus {
             process,
             version: run.version.clone(),

@@ -20,7 +20,7 @@ use {
         hints::{PresenceRecord, printable},
     },
     tandem_env::{exit::Failure, wall_clock},
-    tandem_fallback::operator,
+    tandem_fallback::{FOREIGN_SEAL, operator},
     tandem_status::{HandoverReport, NodeStatus},
     tandem_tower_storage::VoteStore,
     tandem_types::Slot,
@@ -79,12 +79,14 @@ pub fn bring_back(
     let (report, mut admin) = (Report::read(&mut store)?, AdminClient::connect(ledger)?);
     if report.seal.is_some() {
         let node = check_ready(&mut admin, &store, &report)?;
-        let is_agave_reachable = report.running_service().is_ok_and(|service| service.has_identity);
-        if stays_off && !is_agave_reachable {
+        // A service that runs can check what the operator can only assert.
+        let can_serve = report.running_service().is_ok_and(|it| it.objection.as_deref() != Some(FOREIGN_SEAL));
+        if stays_off && !can_serve {
+            let refuse = |reason| Failure::refused(reason).remedy("make sure that agave is off, and repeat this");
+            operator::disown_seal(&mut store, (node.tip, last_vote_on_chain(&mut admin, &node)?)).map_err(refuse)?;
             wait_for_slot(&mut admin, node.tip + operator::SLOTS_AHEAD_MAX)?;
             let chain = (node.tip, last_vote_on_chain(&mut admin, &node)?);
-            operator::return_without_agave(&mut store, chain, node.standing.is_some(), wall_clock())
-                .map_err(|reason| Failure::refused(reason).remedy("make sure that agave is off, and repeat this"))?;
+            operator::return_without_agave(&mut store, chain, node.standing.is_some(), wall_clock()).map_err(refuse)?;
         } else {
             report.running_service()?;
             request(&mut store, Direction::Return, |report| report.seal.is_none())?;
@@ -103,7 +105,7 @@ pub fn bring_back(
     Ok(())
 }
 
-/// Fails unless the seal is the only reason why the local validator could not vote, now and through the next epoch.
+/// Fails if more than the seal keeps the local validator from voting, or if it is about to stop.
 fn check_ready(admin: &mut AdminClient, store: &VoteStore, report: &Report) -> Result<NodeStatus, Failure> {
     let plan: PlanReport = admin.call("tandemFailoverPlan", json!([store.identity().to_string()]))?;
     let node: NodeStatus = admin.call("tandemStatus", json!([]))?;

@@ -52,8 +52,8 @@ impl StartFlags {
     }
 
     /// Returns the folder of `--tower`, in a form that stays valid after the process has ended.
-    pub fn tower_folder(&self) -> Option<PathBuf> {
-        self.folder.join(self.values("--tower").first()?).canonicalize().ok()
+    pub fn tower_folder(&self) -> Option<io::Result<PathBuf>> {
+        Some(self.folder.join(self.values("--tower").first()?).canonicalize())
     }
 
     fn keypair(&self, path: &Path) -> Option<Keypair> {

@@ -83,6 +83,6 @@ fn a_node_with_a_file_store_is_a_spare_if_its_vote_account_has_another_identity(
 fn a_staked_primary_with_another_validators_vote_account_is_no_spare() {
     check(
         "node primary file-store
-         chain tip=100 account-of=another tip-of=another staked => STANDBY->STANDBY; exit Refused",
+         chain tip=100 account-of=another tip-of=another staked => STANDBY->STANDBY; exit 5",
     );
 }
