@@ -49,10 +49,13 @@ fn the_tenth_unplanned_takeover_is_no_slower_than_the_first() -> Result<(), Fail
         }
     }
     let tenth = waits[waits.len().min(10) - 1];
-    assert!(tenth <= waits[0] + SKIPPED_SLOTS_MAX, "the takeovers took these numbers of slots: {waits:?}");
+    let first = waits[0].max(WAIT_SLOTS);
+    assert!(tenth <= first + SKIPPED_SLOTS_MAX, "the takeovers took these numbers of slots: {waits:?}");
     assert_eq!(cluster.node(VOTER).counter("tandem_conflicting_votes_received_total")?, 0);
     cluster.finish()
 }
 
+/// The wait after the last vote on chain. A takeover is shorter only if agave's last votes have not landed.
+const WAIT_SLOTS: u64 = 26;
 /// The slots by which two equal waits can differ, because one ends in leader windows of the silent identity.
 const SKIPPED_SLOTS_MAX: u64 = 8;
