@@ -12,7 +12,7 @@ use {
     super::{
         file_checker::{FileChecker, Verdict},
         file_io::{CurrentFile, read, set_aside, set_aside_unless_changed},
-        left_files::{LeftFile, LeftFiles, served_identities},
+        left_files::{LeftFile, LeftFiles, set_aside_unwatched},
     },
     std::{
         io,
@@ -239,23 +239,12 @@ impl LedgerFiles {
             && owner.is_some_and(|owner| !owner.released && owner.instance != self.setup.instance)
     }
 
-    /// Sets aside the files that an earlier run has left for other validators, because nothing keeps them current.
-    fn set_aside_unwatched(&self, store: &VoteStore) {
-        let root = self.setup.judge.node_state.chain.load().finalized.clone();
-        let Some(named) = store.vote_account().and_then(|account| root.identity_of(account)) else { return };
-        let others =
-            served_identities(&self.setup.ledger).into_iter().filter(|it| ![named, store.identity()].contains(it));
-        let is_old = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).is_ok_and(|at| at < self.started_at);
-        for path in others.flat_map(|identity| self.paths(&identity, self.setup.judge.is_alpenglow)).filter(is_old) {
-            set_aside(&path).unwrap_or_else(|reason| tracing::warn!("{reason}; never give that file to agave"));
-        }
-    }
-
     fn update_duty(&mut self, store: &VoteStore, snapshot: &StoreSnapshot) {
         if self.identity.replace(store.identity()) != self.identity {
             let has_died = snapshot.owner.as_ref().is_some_and(|owner| !owner.released);
             self.duty = if has_died { PendingWrite::WriteIfAbsent } else { PendingWrite::None };
-            self.set_aside_unwatched(store);
+            let paths = |identity| self.paths(&identity, self.setup.judge.is_alpenglow);
+            set_aside_unwatched(&self.setup, store, self.started_at, paths);
         }
         if snapshot.is_sealed
             || self.has_other_owner(snapshot)
