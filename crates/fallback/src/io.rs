@@ -49,7 +49,7 @@ pub struct AgaveStatus {
     pub misconfiguration: Option<String>,
     /// How far it is behind by its own health check, which tolerates 128 slots by default.
     pub slots_behind: u64,
-    /// Its newest processed slot.
+    /// The newest slot that agave has processed.
     pub tip: Slot,
     /// The slot and the height of its newest confirmed block. Under Alpenglow that block is finalized.
     pub confirmed: Slot,

@@ -59,7 +59,7 @@ pub struct VoteAccountArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub vote_account: Option<String>,
 
-    /// That validator's share of the tips, in basis points [default: the standby's own flag]
+    /// Tip commission of the new vote account, in basis points [default: the standby's own flag]
     #[arg(long, value_name = "BPS", requires = "vote_account")]
     #[arg(value_parser = clap::value_parser!(u16).range(..=10_000))]
     pub commission_bps: Option<u16>,
