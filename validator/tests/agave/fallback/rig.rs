@@ -146,8 +146,14 @@ impl Rig {
             Outage::Hang => MACHINES.into_iter().for_each(|machine| self.cluster.signal(machine, Signal::CONT)),
             Outage::CrashLoop => self.restart_machines()?,
         }
-        MACHINES.into_iter().try_for_each(|machine| self.cluster.wait(machine, "caught up", standing_by).map(drop))?;
+        MACHINES.into_iter().try_for_each(|machine| self.wait_until_caught_up(machine))?;
         Ok(took)
+    }
+
+    /// Waits until a machine stands by at the voter's tip. After a pause, its own view is outdated for a moment.
+    pub fn wait_until_caught_up(&mut self, machine: &str) -> Result<(), Failure> {
+        let tip = self.cluster.node(VOTER).tip()?;
+        self.cluster.wait(machine, "caught up", |status| standing_by(status) && status.tip >= tip).map(drop)
     }
 
     /// Kills both Tandem machines if they run, and starts them.
@@ -171,7 +177,7 @@ impl Rig {
 
     /// Runs `fallback return` on a machine, and waits until its votes count.
     pub fn bring_back(&mut self, machine: &str) -> Result<(), Failure> {
-        self.cluster.wait(machine, "caught up", standing_by)?;
+        self.wait_until_caught_up(machine)?;
         assert_eq!(self.cluster.json(machine, &self.with_store(machine, "fallback return"))?["role"], "ACTIVE");
         self.cluster.wait_for_counted_vote(machine, Slots(200))
     }

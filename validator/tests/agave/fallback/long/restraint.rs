@@ -3,8 +3,8 @@
 use {
     super::*,
     crate::AGAVE,
-    std::thread,
-    tandem_lab::harness::{Signal, Slots, active, standing_by},
+    std::{net::SocketAddr, thread},
+    tandem_lab::harness::{Hosts, Signal, Slots, active, standing_by},
 };
 
 const LONG_OUTAGE: Duration = Duration::from_secs(120);
@@ -22,10 +22,11 @@ fn settle(rig: &mut Rig) -> Result<[&'static str; 2], Failure> {
 }
 
 #[test]
-fn the_pair_handles_its_own_faults_and_an_upgrade() -> Result<(), Failure> {
-    let mut rig = Rig::start(spec(), |spec| spec.store(Store::Etcd(3)))?;
+fn the_pair_handles_its_own_faults_and_an_upgrade_needs_root() -> Result<(), Failure> {
     for _ in 0..rounds() {
-        for fault in ["crash", "power cut", "hang", "upgrade"] {
+        // A pair limits its automatic takeovers in an hour, so each round has a new one.
+        let mut rig = Rig::start(spec(), |spec| spec.store(Store::Etcd(3)).hosts(Hosts::Namespaces))?;
+        for fault in ["crash", "power cut", "hang", "upgrade", "firewall"] {
             let [owner, standby] = settle(&mut rig)?;
             let cluster = &mut rig.cluster;
             match fault {
@@ -36,22 +37,34 @@ fn the_pair_handles_its_own_faults_and_an_upgrade() -> Result<(), Failure> {
                     cluster.kill(owner);
                 }
                 "hang" => cluster.signal(owner, Signal::STOP),
+                "firewall" => (0..2).try_for_each(|voter| {
+                    let contact = cluster.json(voter, "contact-info")?;
+                    let votes: SocketAddr = contact["alpenglow"].as_str().unwrap().parse().unwrap();
+                    cluster.network().drop_udp_from(cluster.index(owner), voter, votes.port())
+                })?,
                 _ => cluster.take_over(standby).and_then(|_| cluster.stop(owner))?,
             }
             cluster.wait(standby, "taken over", active)?;
             cluster.etcd().revive()?;
-            if fault == "hang" { cluster.signal(owner, Signal::CONT) } else { cluster.start(owner)? }
+            match fault {
+                "hang" => cluster.signal(owner, Signal::CONT),
+                "firewall" => cluster.network().heal()?,
+                _ => cluster.start(owner)?,
+            }
+            rig.wait_until_caught_up(owner)?;
         }
+        settle(&mut rig)?;
+        rig.finish()?;
     }
-    settle(&mut rig)?;
-    rig.finish()
+    Ok(())
 }
 
 #[test]
 fn two_minutes_without_etcd_are_no_reason_to_act() -> Result<(), Failure> {
     let mut rig = Rig::start(spec(), near)?;
-    for _ in 0..rounds() {
+    for round in 0..rounds() {
         settle(&mut rig)?;
+        println!("the pair votes after {round} outages");
         rig.cluster.etcd().kill(0);
         thread::sleep(LONG_OUTAGE);
         rig.cluster.etcd().revive()?;
@@ -65,8 +78,9 @@ fn a_halt_of_two_minutes_is_no_reason_to_act() -> Result<(), Failure> {
     let mut rig = Rig::start(spec(), near)?;
     // A halted cluster takes no transactions.
     rig.load.take().map(|load| load.finish(LIMIT, |_, _| {}));
-    for _ in 0..rounds() {
+    for round in 0..rounds() {
         settle(&mut rig)?;
+        println!("the pair votes after {round} outages");
         rig.cluster.signal(VOTER, Signal::STOP);
         thread::sleep(LONG_OUTAGE);
         rig.cluster.signal(VOTER, Signal::CONT);
