@@ -5,6 +5,7 @@
 //! Read `slot_file.rs` first, then `insert.rs`, `blockstore.rs` and `reader.rs`. The format is our own, but which
 //! shreds are accepted and when a slot is full must match agave 4.4.0's ledger/src/blockstore.rs.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod bits;

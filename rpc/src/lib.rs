@@ -3,6 +3,7 @@
 //!
 //! Read `context.rs` first, then `server.rs`, `methods/` and `pubsub.rs`.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod account_index;

@@ -3,6 +3,7 @@
 //!
 //! Read `store.rs` first, then `store/read.rs` and `store/claim.rs`. The rules are in docs/failover.md.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod error;

@@ -4,6 +4,8 @@
 //! Read `voter.rs` first, then `choice.rs`, `tower.rs` and the scripts in `cases.rs`. The behaviour must match agave
 //! v4.4.0: core/src/consensus.rs, consensus/fork_choice.rs and replay_stage.rs.
 
+#![forbid(unsafe_code)]
+
 mod choice;
 mod decide;
 mod event;

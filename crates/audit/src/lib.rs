@@ -4,6 +4,8 @@
 //! It uses none of our other crates: its parsers and lockout rules are written independently, so that it does not
 //! repeat a mistake in `vote` or `tower-storage`. Read `auditor.rs` first, then `input.rs`.
 
+#![forbid(unsafe_code)]
+
 mod alpenglow_votes;
 mod auditor;
 mod block;

@@ -6,6 +6,7 @@
 //! Read `client.rs` first, then `session.rs` or `bam.rs`. The messages must match `auth.proto` and `block_engine.proto`
 //! of jito-labs/mev-protos, and Jito's specification of BAM.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod bam;

@@ -2,6 +2,7 @@
 //! genesis. The running node and the tools that verify, replay and snapshot a stopped node share this code, so they
 //! compute the same banks. Read `block.rs` first.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block;

@@ -4,6 +4,7 @@
 //! any I/O, and `fetcher.rs` carries them out. No download is trusted: the genesis must have the expected hash, and a
 //! snapshot is checked when it is loaded.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod download;

@@ -3,6 +3,8 @@
 //!
 //! Read `replay.rs` first. `testdata/README.md` describes the format of a capture.
 
+#![forbid(unsafe_code)]
+
 mod error;
 mod files;
 mod replay;

@@ -3,6 +3,7 @@
 //!
 //! Read `view.rs` first. `history.rs` keeps the newest blocks in memory, and `disk.rs` stores the finalized ones.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod disk;

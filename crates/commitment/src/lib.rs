@@ -5,5 +5,7 @@
 //! `vote/src/tests/cases.rs`. The results must match agave v4.4.0: core/src/consensus/heaviest_subtree_fork_choice.rs,
 //! commitment_service.rs and votor/src/root_utils.rs.
 
+#![forbid(unsafe_code)]
+
 pub mod commitment_tracker;
 pub mod fork_choice;

@@ -3,6 +3,7 @@
 //!
 //! A start script is only read, and never run. Read `args.rs` first, then `flags_file.rs`.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 #[macro_use]

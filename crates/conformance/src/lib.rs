@@ -3,6 +3,8 @@
 //!
 //! Read `chain.rs` first, then `world.rs`. The generators of instructions are in `generators/`.
 
+#![forbid(unsafe_code)]
+
 mod block;
 mod capture;
 mod chain;

@@ -4,6 +4,7 @@
 //!
 //! Read `directives.rs` first, and then `legacy.rs`, which keeps older versions working as the other machine.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod activity;

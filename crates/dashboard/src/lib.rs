@@ -3,6 +3,7 @@
 //! The page is read-only and loads nothing from other hosts, and the validator never waits for a browser. Read this
 //! file first, then `epoch.rs`. The page's files are in `page`.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod chain;

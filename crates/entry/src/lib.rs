@@ -2,6 +2,7 @@
 //!
 //! This crate must reject exactly the blocks that agave v4.4.0 rejects: see entry/src/{entry,poh,block_component}.rs
 //! and ledger/src/blockstore_processor.rs:verify_ticks. Read `entry.rs` first, then `poh.rs` and `ticks.rs`.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block_component;

@@ -3,6 +3,7 @@
 //!
 //! Read `doorbell.rs` and `link.rs` first.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod clock;

@@ -3,6 +3,7 @@
 //!
 //! Read `stakes.rs` first, then `epoch_stakes.rs` and `rewards.rs`. Results must match solana-runtime 4.4.0 (stakes.rs,
 //! slot_params.rs, inflation_rewards, partitioned_epoch_rewards).
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block_revenue;

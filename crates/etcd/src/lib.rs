@@ -3,6 +3,7 @@
 //!
 //! Read `kv.rs` and `write.rs` first, then `classify.rs` and `member.rs`. The client must match the gRPC v3 API of etcd
 //! 3.4 and 3.5, and the flags of agave 2.3's etcd tower storage.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod authority;

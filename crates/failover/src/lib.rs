@@ -4,6 +4,7 @@
 //!
 //! Read `voting.rs` first, then `store_worker.rs` and `role.rs`. The rules are in docs/failover.md.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod background_request;

@@ -3,6 +3,7 @@
 //! The service pulls: the failing machines do nothing, and it knows no rule of the chain. It acts through the vote
 //! store and [`FallbackIo`], which `validator fallback` and the simulator both implement. Read `service.rs` first, and
 //! then its modules in the order `watch`, `hand_over`, `give_back`. The safety argument is in docs/failover.md.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod io;

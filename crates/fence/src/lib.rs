@@ -14,6 +14,7 @@
 //! `tower-storage/src/store/tests/model.rs` model-checks this code. That crate also chooses the chain whose history
 //! applies, detects rollbacks (I6), and has the recovery commands, which alone change votes without owning a term.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod agave_keys;

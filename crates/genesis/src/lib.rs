@@ -3,6 +3,7 @@
 //!
 //! Read `genesis.rs` first, then `development.rs`. Results must match solana-genesis 4.4.0 (main.rs) and
 //! solana-ledger's `create_new_ledger`; `tests/peer.rs` compares them.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod archive;

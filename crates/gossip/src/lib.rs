@@ -3,6 +3,7 @@
 //! table and all caches are bounded. Read `events.rs` first, then `machine.rs` and `crds.rs`.
 //!
 //! It must match solana-gossip 4.4.0 (cluster_info.rs, crds.rs, crds_gossip_{push,pull}.rs).
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod active_set;

@@ -3,6 +3,7 @@
 //!
 //! Read `log.rs` first, then `cursor.rs`, `filter.rs` and `subscriber.rs`.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod cursor;

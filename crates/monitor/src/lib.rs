@@ -1,6 +1,7 @@
 //! Gathers the evidence on which failover decisions rest: whether this node has caught up, whether the identity's owner
 //! is alive, and whether its votes count. It has no clock, does no I/O and decides nothing, so a mistake here costs a
 //! late or needless change of owner. Read `observation.rs` first, then `owner.rs`.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod catch_up;

@@ -3,6 +3,7 @@
 //! JSON-RPC and the admin socket read the same values. This crate does not depend on the stages or their queues, and
 //! makes no protocol decision. Read `node_state.rs` first.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod counters;

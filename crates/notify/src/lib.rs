@@ -4,6 +4,7 @@
 //!
 //! Only this crate's own threads block on a destination, and no error text contains a secret API token. Read
 //! `outbox.rs` first, then `services.rs`.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod command;

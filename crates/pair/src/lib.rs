@@ -3,6 +3,7 @@
 //! No step breaks etcd's quorum or stops voting. Steps are planned from the machines' current state, so an interrupted
 //! command can be rerun. Read `plan.rs` first, then `change.rs`. The machines run `packaging/pair/agent.sh`.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 #[macro_use]

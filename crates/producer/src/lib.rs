@@ -7,6 +7,7 @@
 //! Read `leader.rs` first, then `alpenglow.rs` or `tower.rs`, and `scheduler.rs`. The timing must match agave v4.4.0:
 //! poh/src/{poh_recorder,poh_service}.rs and turbine/src/broadcast_stage/broadcast_utils.rs.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod alpenglow;

@@ -3,6 +3,7 @@
 //! then `client.rs` and `server.rs`. `block_fetcher.rs` repairs by block id.
 //!
 //! It must match agave 4.4.0's solana-core/src/repair/{serve_repair,repair_service,outstanding_requests}.rs.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block_fetcher;

@@ -4,6 +4,8 @@
 //! Read `replay.rs` first, then `cases.rs`. The behaviour must match generate_new_bank_forks, replay_active_banks and
 //! dump_then_repair in agave's core/src/replay_stage.rs (v4.4.0).
 
+#![forbid(unsafe_code)]
+
 mod event;
 mod replay;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! This crate has no clock and does no I/O: an `Event` goes in, and `Effect`s come out. It unlocks the keys only under
 //! a claim that the store has confirmed. Read `policy.rs` first, then `machine/standby.rs` and docs/failover.md.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod config;

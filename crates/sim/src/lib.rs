@@ -4,6 +4,7 @@
 //!
 //! Read `world.rs` (the scheduler) first, then `fiber.rs`, `oracle.rs` and `faults.rs`.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod account;

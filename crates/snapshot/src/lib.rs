@@ -4,6 +4,7 @@
 //! Read `load.rs` first, then `manifest.rs`, `account_file.rs` and `write.rs`. The format must match agave 4.4.0
 //! (agave-snapshots, serde_snapshot.rs, snapshot_bank_utils.rs, append_vec).
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod account_file;

@@ -3,6 +3,7 @@
 //! This crate does no I/O: `crates/admin` gathers the evidence and serves the result. Scripts and other versions read
 //! these types as JSON, so a field keeps its name and a new one has a default. Read `node_status.rs` first.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod admission;

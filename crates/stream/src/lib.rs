@@ -3,6 +3,7 @@
 //!
 //! Read `update.rs` first, then `sequencer.rs`.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod input;

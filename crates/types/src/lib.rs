@@ -3,6 +3,8 @@
 //! It holds newtypes without protocol logic, and is the one place that re-exports the Solana SDK's types. Read
 //! `block.rs` first, then `time.rs`.
 
+#![forbid(unsafe_code)]
+
 mod block;
 mod byte_reader;
 mod exit_status;

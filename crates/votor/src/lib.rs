@@ -3,6 +3,7 @@
 //!
 //! Read `voter.rs` first, then `rules.rs` and the scripts in `cases.rs`. Its behaviour must match agave-votor-4.4.0 and
 //! agave-bls-sigverify-4.4.0 vote_pool.rs.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod block;

@@ -1,5 +1,7 @@
 //! The repository's development tasks: `cargo xtask tidy`, `test`, `sim`, `bank` and `follow`.
 
+#![forbid(unsafe_code)]
+
 mod audited;
 mod bank;
 mod commands;
