@@ -34,6 +34,7 @@ mod running_flags;
 mod set_identity;
 mod set_log_filter;
 mod shadow;
+mod signer;
 mod slots;
 mod store_location;
 mod test_validator;
@@ -41,10 +42,9 @@ mod tower;
 mod unsupported;
 
 use {
-    std::{io, path::PathBuf},
-    tandem_env::exit::{Failure, Status},
-    tandem_identity::read_existing_keypair,
-    tandem_types::Keypair,
+    std::path::{Path, PathBuf},
+    tandem_env::exit::Failure,
+    tandem_identity::KeyFile,
 };
 
 pub use {
@@ -72,16 +72,13 @@ pub use {
     set_identity::set_identity,
     set_log_filter::set_log_filter,
     shadow::shadow,
+    signer::signer,
     test_validator::test_validator,
     tower::{inherit_vote_history, tower},
     unsupported::{init, unsupported},
 };
 
 /// Reads a keypair from `path`, or from standard input if there is none.
-fn keypair_from(path: Option<&PathBuf>) -> Result<Keypair, Failure> {
-    match path {
-        Some(path) => read_existing_keypair(path),
-        None => tandem_identity::read_keypair(&mut io::stdin().lock(), "standard input")
-            .map_err(|error| Failure::caused(Status::Usage, &error)),
-    }
+fn keypair_from(path: Option<&PathBuf>) -> Result<KeyFile, Failure> {
+    KeyFile::read(path.map_or(Path::new("-"), PathBuf::as_path))
 }

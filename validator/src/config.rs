@@ -17,6 +17,7 @@ mod threads;
 mod tpu;
 
 pub use {
+    leading::tip_rule,
     log::start_log,
     network::{OPEN_SCANS, OPEN_SCANS_REMEDY, addresses, public_scan_address},
     ownership::Folders,
@@ -30,19 +31,43 @@ use {
     },
     std::{fs, path::Path, time::Duration},
     tandem_env::exit::{Failure, Status},
+    tandem_identity::{Key, KeyFile, Signers},
     tandem_node::config::{Config, FailoverConfig, FetchOptions, Keys},
+    tandem_signer::TipRule,
     tandem_telemetry::influx::Target,
-    tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
+    tandem_types::{Hash, Keypair, Pubkey, Slot},
 };
 
 /// Builds the node's configuration. It reads keys and certificates and resolves host names, but changes nothing.
 pub fn read(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
-    read_with_keys(ledger, args, keys_of)
+    read_with_keys(ledger, args, |args| keys_of(args, Signers::offline()))
+}
+
+/// Works like [`read`], but first starts the signer process, which alone parses the key files.
+pub fn read_with_signer(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
+    let mut config = read_with_keys(ledger, args, |args| {
+        let warn = |error: &_| eprintln!("warning: no signer process has started: {error}");
+        keys_of(args, Signers::with_child().inspect_err(warn).unwrap_or_else(|_| Signers::in_process()))
+    })?;
+    let missing = config.keys.signers.own.status().map_err(Failure::failed)?.missing;
+    config.warnings.extend((!missing.is_empty()).then(|| format!("the signer runs without {}", missing.join(", "))));
+    let wanted = tip_rule(&args.leading).map(|rule| TipRule { vote_account: config.vote_account, ..rule });
+    if config.keys.signers.all().iter().skip(1).any(|service| service.status().is_ok_and(|it| it.tips != wanted)) {
+        config.warnings.push("the signer service has other tip settings; run `validator signer load` as root".into());
+    }
+    Ok(config)
 }
 
 /// Works like [`read`], but with a new random identity that exists only in memory.
 pub fn read_with_throwaway_key(ledger: &Path, args: &RunArgs) -> Result<Config, Failure> {
-    read_with_keys(ledger, args, |_| Ok(Keys { identity: Keypair::new(), authorized_voters: Vec::new(), faucet: None }))
+    read_with_keys(ledger, args, |_| {
+        Ok(Keys {
+            signers: Signers::offline(),
+            identity: Keypair::new().into(),
+            authorized_voters: Vec::new(),
+            faucet: None,
+        })
+    })
 }
 
 fn read_with_keys(
@@ -55,7 +80,7 @@ fn read_with_keys(
     let ledger = std::path::absolute(ledger)
         .map_err(|error| Failure::usage(format!("--ledger {}: {error}", ledger.display())))?;
     let keys = keys_of(args)?;
-    let vote_account = args.vote_account.as_deref().map(vote_account).transpose()?;
+    let vote_account = args.vote_account.as_deref().map(|text| vote_account(text, &keys.signers)).transpose()?;
     if vote_account == Some(keys.identity.pubkey()) {
         return Err(Failure::usage("--vote-account is the identity itself")
             .remedy("give the vote account's address; `solana validators` lists it beside the identity"));
@@ -148,27 +173,28 @@ fn read_with_keys(
     })
 }
 
-fn keys_of(args: &RunArgs) -> Result<Keys, Failure> {
+fn keys_of(args: &RunArgs, signers: Signers) -> Result<Keys, Failure> {
     let Some(identity) = &args.identity else {
         return Err(Failure::usage("the validator needs an identity keypair")
             .remedy("give --identity KEYPAIR, or try a whole cluster on this machine with `validator dev`"));
     };
+    signers.own.set_tips(tip_rule(&args.leading))?;
+    let voters = args.authorized_voter.iter().map(|path| key("--authorized-voter", path, &signers));
+    let faucet = || args.faucet_keypair.as_deref().map(tandem_identity::read_keypair_file).transpose();
     Ok(Keys {
-        identity: keypair("--identity", identity)?,
-        authorized_voters: args
-            .authorized_voter
-            .iter()
-            .map(|path| keypair("--authorized-voter", path))
-            .collect::<Result<_, _>>()?,
-        faucet: args.faucet_keypair.as_ref().map(|path| keypair("--faucet-keypair", path)).transpose()?,
+        identity: key("--identity", identity, &signers)?,
+        authorized_voters: voters.collect::<Result<_, _>>()?,
+        faucet: faucet().map_err(|error| of_flag("--faucet-keypair", Failure::caused(Status::Usage, &error)))?,
+        signers,
     })
 }
 
-fn keypair(flag: &str, path: &Path) -> Result<Keypair, Failure> {
-    tandem_identity::read_keypair_file(path).map_err(|error| {
-        let failure = Failure::caused(Status::Usage, &error);
-        Failure { what: format!("{flag}: {}", failure.what), ..failure }
-    })
+fn key(flag: &str, path: &Path, signers: &Signers) -> Result<Key, Failure> {
+    signers.load_file(path).map_err(|failure| of_flag(flag, failure))
+}
+
+fn of_flag(flag: &str, failure: Failure) -> Failure {
+    Failure { what: format!("{flag}: {}", failure.what), ..failure }
 }
 
 fn fetch(args: &FetchArgs) -> Result<FetchOptions, Failure> {
@@ -196,15 +222,15 @@ fn fetch(args: &FetchArgs) -> Result<FetchOptions, Failure> {
 }
 
 /// Parses `--vote-account` as an address, or reads the public key of that keypair file.
-fn vote_account(text: &str) -> Result<Pubkey, Failure> {
+fn vote_account(text: &str, signers: &Signers) -> Result<Pubkey, Failure> {
     if let Ok(address) = text.parse() {
         return Ok(address);
     }
-    if !Path::new(text).exists() && tandem_identity::explain_non_path(text).is_none() {
+    if !KeyFile::exists(Path::new(text)) && tandem_identity::explain_non_path(text).is_none() {
         return Err(Failure::usage(format!("--vote-account {text}: neither an address nor a keypair file"))
             .remedy("give the vote account's address in base58, or the path of its keypair file"));
     }
-    Ok(keypair("--vote-account", Path::new(text))?.pubkey())
+    Ok(key("--vote-account", Path::new(text), signers)?.pubkey())
 }
 
 /// Refuses the agave flags that operators rely on and that Tandem does not implement.

@@ -25,14 +25,22 @@ use {
 };
 
 fn main() -> ExitCode {
+    if std::env::args_os().skip(1).eq(tandem_signer::CHILD_ARGUMENTS) {
+        let ended =
+            tandem_signer::run_child().inspect_err(|error| eprintln!("error: the signer cannot start: {error}"));
+        return if ended.is_ok() { Status::Done } else { Status::Failed }.into();
+    }
     signals::hold();
-    #[cfg(feature = "jemalloc")]
-    allocator::return_memory_regularly();
     args::set_commit(env!("TANDEM_COMMIT"));
     // Check systemd's flags file first, because a mistake in it can make the command line unparsable.
     let words = flags_file::check_environment_file().and_then(|()| flags_file::expand(std::env::args_os().collect()));
     let ended = words.and_then(|words| {
         let cli = Cli::parse_from(&words);
+        // The signer's sandbox covers only the threads that start after it.
+        #[cfg(feature = "jemalloc")]
+        if !matches!(cli.command, Some(Command::Signer { .. })) {
+            allocator::return_memory_regularly();
+        }
         match &cli.command {
             // This command has exit statuses of its own, and handles signals itself.
             Some(Command::Shadow(args)) => commands::shadow(&cli.ledger, args),
@@ -52,7 +60,10 @@ fn main() -> ExitCode {
 fn dispatch(cli: &Cli, words: &[OsString]) -> Result<(), Failure> {
     if let Some(args) = cli.run_args().unwrap_or_else(|error| error.exit()) {
         signals::answer()?;
-        let config = Config { flags: FlagValues(flags_file::flag_values(words)), ..config::read(&cli.ledger, args)? };
+        let config = Config {
+            flags: FlagValues(flags_file::flag_values(words)),
+            ..config::read_with_signer(&cli.ledger, args)?
+        };
         let folders = config::Folders::from_config(&config);
         let prepared = config::start_log(&config).and_then(|()| commands::inherit_vote_history(&config));
         return prepared.and_then(|()| tandem_node::run(config)).map_err(|failure| folders.explain(failure));
@@ -112,6 +123,7 @@ fn dispatch(cli: &Cli, words: &[OsString]) -> Result<(), Failure> {
         }
         Some(Command::Failover { command }) => commands::failover(ledger, command),
         Some(Command::Fallback(args)) => commands::fallback(ledger, args),
+        Some(Command::Signer { command }) => commands::signer(command),
         Some(Command::Completions { shell }) => {
             commands::completions(*shell);
             Ok(())

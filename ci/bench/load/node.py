@@ -107,11 +107,16 @@ class Node:
         """Four times a second."""
         while self.process.poll() is None:
             try:
-                fields = Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(") ", 1)[1].split()
+                # Our validator's signer is a child process, and its work counts too.
+                pid = self.process.pid
+                children = Path(f"/proc/{pid}/task/{pid}/children")
+                pids = [str(pid), *(children.read_text().split() if children.exists() else [])]
+                stats = [Path(f"/proc/{each}/stat").read_text().rsplit(") ", 1)[1].split() for each in pids]
             except (OSError, IndexError):
-                return
-            cpu_s = (int(fields[11]) + int(fields[12])) / TICKS
-            self.samples.append(Sample(time.time(), cpu_s, int(fields[21]) * PAGE_BYTES / 2**20))
+                time.sleep(0.25)
+                continue
+            cpu_s = sum(int(fields[11]) + int(fields[12]) for fields in stats) / TICKS
+            self.samples.append(Sample(time.time(), cpu_s, sum(int(fields[21]) for fields in stats) * PAGE_BYTES / 2**20))
             self._measure_account_files()
             time.sleep(0.25)
 

@@ -18,6 +18,7 @@ use {
         time::Duration,
     },
     tandem_env::exit::{Failure, Status},
+    tandem_identity::KeyFile,
     tandem_types::Keypair,
     zeroize::Zeroizing,
 };
@@ -64,6 +65,22 @@ impl AdminClient {
         more: &[&str],
     ) -> Result<T, Failure> {
         self.call_raw(method, &secret::params(keypair, more))
+    }
+
+    /// Calls an admin method with a key file's secret, or only with its name if a signer service holds it.
+    pub fn call_with_key_file<T: DeserializeOwned>(
+        &mut self,
+        method: &str,
+        key: &KeyFile,
+        more: &[&str],
+    ) -> Result<T, Failure> {
+        match key {
+            KeyFile::Secret(keypair) => self.call_with_key(method, keypair, more),
+            KeyFile::InService(key) => {
+                let name = serde_json::to_string(key).map_err(Failure::usage)?;
+                self.call_raw(method, &format!("[{}]", [&[name.as_str()], more].concat().join(",")))
+            }
+        }
     }
 
     /// Sends one request, whose `params` are JSON text, and reads the reply.

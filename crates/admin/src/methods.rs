@@ -3,7 +3,7 @@
 //! 4.2). The `tandem*` methods are Tandem's own, and return more detail.
 
 use {
-    super::secret::KeyBytes,
+    super::secret::KEY_TEXT,
     crate::{
         context::{AdminContext, RoleRequest, VoteAccountRequest},
         error::{AdminError, REFUSED, Reply, refusal_of, stopping},
@@ -22,9 +22,10 @@ use {
     },
     tandem_env::exit::{Failure, Status},
     tandem_failover::IdentityFlags,
+    tandem_identity::{Key, ServiceKey},
     tandem_status::{HandoverReport, ImportReport, NodeStatus},
     tandem_tower_storage::Comparison,
-    tandem_types::{Keypair, Pubkey, Signer},
+    tandem_types::Pubkey,
     tandem_wire::contact_info::ContactInfo,
     tokio::sync::oneshot,
 };
@@ -65,10 +66,10 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
         Ok(contact_info(&context.contact.load()))
     })?;
     module.register_method("addAuthorizedVoter", |params, context, _| -> Reply<()> {
-        add_voter(context, read_keypair(&params.sequence().next::<PathBuf>()?)?)
+        add_voter(context, read_keypair(context, &params.sequence().next::<PathBuf>()?)?)
     })?;
     module.register_method("addAuthorizedVoterFromBytes", |params, context, _| -> Reply<()> {
-        add_voter(context, keypair_from(&params.sequence().next()?)?)
+        add_voter(context, keypair_from(context, &params.sequence().next()?)?)
     })?;
     module.register_method("removeAllAuthorizedVoters", |_, context, _| -> Reply<()> {
         context.voters.remove_all();
@@ -77,20 +78,20 @@ fn register(module: &mut RpcModule<AdminContext>) -> Result<(), RegisterMethodEr
     })?;
     module.register_async_method("setIdentity", |params, context, _| async move {
         let (path, flags) = identity_params::<PathBuf>(&params)?;
-        set_identity(&context, read_keypair(&path)?, flags, None).await.map(|_| ())
+        set_identity(&context, read_keypair(&context, &path)?, flags, None).await.map(|_| ())
     })?;
     module.register_async_method("setIdentityFromBytes", |params, context, _| async move {
-        let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
-        set_identity(&context, keypair_from(&bytes)?, flags, None).await.map(|_| ())
+        let (bytes, flags) = identity_params::<KeyParam>(&params)?;
+        set_identity(&context, keypair_from(&context, &bytes)?, flags, None).await.map(|_| ())
     })?;
     module.register_async_method("tandemSetIdentity", |params, context, _| async move {
-        let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
-        set_identity(&context, keypair_from(&bytes)?, flags, None).await
+        let (bytes, flags) = identity_params::<KeyParam>(&params)?;
+        set_identity(&context, keypair_from(&context, &bytes)?, flags, None).await
     })?;
     // An older version would ignore further parameters of `tandemSetIdentity`, and take the key for an unstaked one.
     module.register_async_method("tandemSetIdentityAndVoteAccount", |params, context, _| async move {
-        let (bytes, flags) = identity_params::<KeyBytes>(&params)?;
-        set_identity(&context, keypair_from(&bytes)?, flags, Some(account_params(&params)?)).await
+        let (bytes, flags) = identity_params::<KeyParam>(&params)?;
+        set_identity(&context, keypair_from(&context, &bytes)?, flags, Some(account_params(&params)?)).await
     })?;
     module.register_async_method("tandemImportVoteHistory", |params, context, _| async move {
         import(&context, &params).await
@@ -132,7 +133,7 @@ fn identity_params<K: DeserializeOwned>(params: &Params<'_>) -> Reply<(K, Identi
 
 /// Parses the vote account, the commission and the upload authority that follow the parameters of `setIdentity`.
 fn account_params(params: &Params<'_>) -> Reply<VoteAccountRequest> {
-    let (_, _, _, address, commission_bps, authority): (KeyBytes, bool, bool, String, _, Option<String>) =
+    let (_, _, _, address, commission_bps, authority): (KeyParam, bool, bool, String, _, Option<String>) =
         params.parse()?;
     let parse = |text: String| text.parse().map_err(|_| invalid("an address is not 32 bytes in base58", None));
     Ok(VoteAccountRequest {
@@ -162,7 +163,7 @@ async fn exit(context: &AdminContext, params: &Params<'_>) -> Reply<Option<bool>
 
 async fn set_identity(
     context: &AdminContext,
-    keypair: Keypair,
+    keypair: Key,
     flags: IdentityFlags,
     account: Option<VoteAccountRequest>,
 ) -> Reply<HandoverReport> {
@@ -185,7 +186,7 @@ async fn set_identity(
     }
 }
 
-fn add_voter(context: &AdminContext, keypair: Keypair) -> Reply<()> {
+fn add_voter(context: &AdminContext, keypair: Key) -> Reply<()> {
     let voter = keypair.pubkey();
     if context.voters.list().contains(&voter) {
         // Tools match on this text of agave.
@@ -196,17 +197,44 @@ fn add_voter(context: &AdminContext, keypair: Keypair) -> Reply<()> {
     Ok(())
 }
 
-fn read_keypair(path: &Path) -> Reply<Keypair> {
+fn read_keypair(context: &AdminContext, path: &Path) -> Reply<Key> {
     // Standard input is the client's, not ours.
     if path == Path::new("-") {
         return Err(invalid("\"-\" names no file here", Some("send the key's bytes, or a path")));
     }
-    tandem_identity::read_keypair_file(path)
-        .map_err(|error| invalid(&Failure::caused(Status::Refused, &error).what, None))
+    loaded(context, context.signers.load_file(path))
 }
 
-fn keypair_from(bytes: &KeyBytes) -> Reply<Keypair> {
-    bytes.keypair().map_err(|reason| invalid(&reason, None))
+/// A method's key: bytes that the server has already replaced by zeros, or the name of a signer service's key.
+#[derive(serde::Deserialize)]
+#[serde(untagged, expecting = "expected the bytes of a keypair")]
+enum KeyParam {
+    Bytes(Vec<u8>),
+    InService(ServiceKey),
+}
+
+fn keypair_from(context: &AdminContext, key: &KeyParam) -> Reply<Key> {
+    loaded(
+        context,
+        match key {
+            KeyParam::InService(key) => context.signers.find(key),
+            KeyParam::Bytes(zeros) => {
+                KEY_TEXT.with(|text| context.signers.load_text("the request", text.as_bytes())).map_err(|failure| {
+                    let what = format!("these {} bytes are not a keypair: {}", zeros.len(), failure.what);
+                    if failure.status == Status::Usage { Failure::usage(what) } else { failure }
+                })
+            }
+        },
+    )
+}
+
+fn loaded(context: &AdminContext, key: Result<Key, Failure>) -> Reply<Key> {
+    let key = key.map_err(|failure| invalid(&failure.what, failure.remedy.as_deref()))?;
+    if !key.is_loaded() || context.voters.awaits_key(&key.pubkey()) {
+        let remedy = "send it with `validator pair send-keys` or `validator signer add`";
+        return Err(invalid(&format!("the signer does not hold the key {}", key.pubkey()), Some(remedy)));
+    }
+    Ok(key)
 }
 
 fn contact_info(contact: &ContactInfo) -> Value {

@@ -2,11 +2,9 @@
 //! where a plain `Vec` would leave a copy of the key behind.
 
 use {
-    serde::{
-        Deserialize, Deserializer,
-        de::{Error, SeqAccess, Visitor},
-    },
-    std::fmt,
+    serde::Deserialize,
+    serde_json::value::RawValue,
+    std::hint::black_box,
     tandem_types::Keypair,
     zeroize::{Zeroize, Zeroizing},
 };
@@ -41,49 +39,37 @@ impl Buffer {
     }
 }
 
-/// A keypair's bytes, parsed from a JSON array into a fixed buffer that is zeroed on drop.
-pub struct KeyBytes {
-    bytes: Zeroizing<[u8; KEY_BYTES]>,
-    found: usize,
+tokio::task_local! {
+    /// The keypair that [`take_key`] has cut out of the request that this task is answering.
+    pub static KEY_TEXT: Zeroizing<String>;
 }
 
-impl KeyBytes {
-    /// Returns the keypair, or an error unless the array had 64 valid bytes.
-    pub fn keypair(&self) -> Result<Keypair, String> {
-        if self.found != KEY_BYTES {
-            return Err(format!("these {} bytes are not a keypair: it has {KEY_BYTES}", self.found));
-        }
-        Keypair::try_from(&self.bytes[..])
-            .map_err(|error| format!("these {KEY_BYTES} bytes are not a keypair: {error}"))
+/// Returns the keypair in a request as text, and overwrites its bytes there with zeros. The JSON-RPC library copies a
+/// request's parameters, and does not wipe the copies.
+pub fn take_key(request: &mut String) -> Zeroizing<String> {
+    #[derive(Deserialize)]
+    struct Call<'a> {
+        method: String,
+        #[serde(borrow)]
+        params: Vec<&'a RawValue>,
     }
-}
-
-impl<'de> Deserialize<'de> for KeyBytes {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Numbers;
-        impl<'de> Visitor<'de> for Numbers {
-            type Value = KeyBytes;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("the bytes of a keypair")
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut numbers: A) -> Result<KeyBytes, A::Error> {
-                let mut key = KeyBytes { bytes: Zeroizing::new([0; KEY_BYTES]), found: 0 };
-                while let Some(number) = numbers.next_element::<u8>()? {
-                    if let Some(place) = key.bytes.get_mut(key.found) {
-                        *place = number;
-                    }
-                    key.found += 1;
-                    if key.found > NUMBERS_MAX {
-                        return Err(A::Error::custom("more numbers than any keypair has"));
-                    }
-                }
-                Ok(key)
-            }
-        }
-        deserializer.deserialize_seq(Numbers)
-    }
+    let has_key = |call: &Call<'_>| call.method.ends_with("FromBytes") || call.method.starts_with("tandemSetIdentity");
+    let call = serde_json::from_str(request).ok().filter(has_key);
+    let Some(key) = call.and_then(|call| Some(call.params.first()?.get())).filter(|key| key.starts_with('[')) else {
+        return Zeroizing::default();
+    };
+    let (mut text, start) = (Zeroizing::new(key.to_owned()), key.as_ptr().addr() - request.as_ptr().addr());
+    // Anything but a byte stays, so that the method reports it.
+    let blank = |word: &str| match word.trim().parse::<u8>() {
+        Ok(_) => format!("0{}", " ".repeat(word.len() - 1)),
+        Err(_) => word.to_owned(),
+    };
+    let zeros = Vec::from_iter(text[1..text.len() - 1].split(',').map(blank)).join(",");
+    request.replace_range(start + 1..start + 1 + zeros.len(), &zeros);
+    text.retain(|letter| !letter.is_ascii_whitespace());
+    // A copy leaves its last bytes in vector registers, which a core file has too. This one overwrites them.
+    black_box(black_box(&[0_u8; 1_024][..]).to_vec());
+    text
 }
 
 /// Returns JSON-RPC parameters with the keypair's bytes, followed by the JSON texts in `more`.
@@ -111,9 +97,6 @@ pub fn params(keypair: &Keypair, more: &[&str]) -> Zeroizing<String> {
     text
 }
 
-const KEY_BYTES: usize = 64;
-/// The array length at which parsing a JSON keypair gives up. Up to it, the error can state the wrong length.
-const NUMBERS_MAX: usize = 1_024;
 /// The buffer size for JSON-RPC parameters with a keypair, whose 64 numbers and commas take at most 256 bytes.
 const TEXT_BYTES_MAX: usize = 512;
 
@@ -140,15 +123,20 @@ mod tests {
         let key = Keypair::new();
         let text = params(&key, &["true"]);
         assert!(text.len() < TEXT_BYTES_MAX, "it has not grown");
-        let (bytes, flag): (KeyBytes, bool) = serde_json::from_str(&text).expect("JSON");
-        assert_eq!((bytes.keypair().expect("a key").pubkey(), flag), (key.pubkey(), true));
-        for (text, reason) in [("[1,2]", "2 bytes"), ("[]", "0 bytes")] {
-            let bytes: KeyBytes = serde_json::from_str(text).expect("numbers");
-            assert!(bytes.keypair().expect_err("no key").contains(reason), "{reason}");
+        let request = |method: &str, params: &str| format!(r#"{{"params": {params}, "method": "{method}"}}"#);
+        let mut with_key = request("setIdentityFromBytes", &text.replace(',', ",\n  "));
+        let taken = take_key(&mut with_key);
+        assert_eq!(tandem_identity::read_keypair(&mut taken.as_bytes(), "").unwrap().pubkey(), key.pubkey());
+        let left: serde_json::Value = serde_json::from_str(&with_key).unwrap();
+        assert_eq!(left["params"], serde_json::json!([vec![0; 64], true]));
+        for (method, params, expected) in [
+            ("tandemSetIdentity", "[[]]", "[[]]"),
+            ("tandemSetIdentity", r#"[[17,300,"é"]]"#, r#"[[0 ,300,"é"]]"#),
+            ("tandemImportVoteHistory", "[[17]]", "[[17]]"),
+        ] {
+            let mut text = request(method, params);
+            take_key(&mut text);
+            assert_eq!(text, request(method, expected));
         }
-        let zeros = format!("[{}0]", "0,".repeat(63));
-        assert!(serde_json::from_str::<KeyBytes>(&zeros).expect("numbers").keypair().is_err());
-        assert!(serde_json::from_str::<KeyBytes>("[300]").is_err() && serde_json::from_str::<KeyBytes>("7").is_err());
-        assert!(serde_json::from_str::<KeyBytes>(&format!("[{}0]", "0,".repeat(9_999))).is_err());
     }
 }

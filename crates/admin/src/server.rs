@@ -4,7 +4,7 @@ use {
     super::{
         framing::{Frame, take_frame},
         methods::methods,
-        secret::Buffer,
+        secret::{Buffer, KEY_TEXT, take_key},
         startup::{self, Startup},
         usable_socket_path,
     },
@@ -151,9 +151,11 @@ async fn serve(mut stream: UnixStream, activity: &Activity, service: Arc<Service
                     let reply = r#"{"jsonrpc":"2.0","error":{"code":-32700,"message":"Parse error"},"id":null}"#;
                     return timeout(IO_TIMEOUT, stream.write_all(format!("{reply}\n").as_bytes())).await?;
                 }
-                Frame::Message(request) => {
+                Frame::Message(mut request) => {
                     activity.set_busy(true);
-                    let reply = match service.methods.raw_json_request(&request, SUBSCRIPTION_MESSAGES).await {
+                    let key = take_key(&mut request);
+                    let call = service.methods.raw_json_request(&request, SUBSCRIPTION_MESSAGES);
+                    let reply = match KEY_TEXT.scope(key, call).await {
                         Ok((reply, _)) => reply.get().to_owned(),
                         Err(_) => r#"{"jsonrpc":"2.0","error":{"code":-32600,"message":"Invalid request"},"id":null}"#
                             .to_owned(),

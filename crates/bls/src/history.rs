@@ -73,14 +73,19 @@ impl VoteHistory {
         if !verify_signature(&signature, identity, data) {
             return Err(HistoryError::Signature(*identity));
         }
-        let history = Self::read_data(data)?;
+        let history = Self::read_data(data, true)?;
         if history.node != *identity {
             return Err(HistoryError::OtherNode { signer: *identity, node: history.node });
         }
         Ok(history)
     }
 
-    fn read_data(data: &[u8]) -> Result<Self, HistoryError> {
+    /// Parses the signed part of a file, and returns its identity. Whether the votes are consistent is not checked.
+    pub fn node_of_data(data: &[u8]) -> Option<Pubkey> {
+        Self::read_data(data, false).ok().map(|history| history.node)
+    }
+
+    fn read_data(data: &[u8], checks_votes: bool) -> Result<Self, HistoryError> {
         let mut input = Reader::new(data, "vote history");
         let node = input.pubkey()?;
         let first_votes: BTreeSet<Slot> = input.list(8, Reader::u64)?.into_iter().collect();
@@ -96,7 +101,9 @@ impl VoteHistory {
         let root = input.u64()?;
         input.finish()?;
         let history = Self { node, root, votes };
-        history.check(&first_votes, &notarized, &fallbacks, &finalized)?;
+        if checks_votes {
+            history.check(&first_votes, &notarized, &fallbacks, &finalized)?;
+        }
         Ok(history)
     }
 
@@ -274,7 +281,7 @@ mod tests {
         let theirs = VoteHistory::read(include_bytes!("../testdata/vote_history.bin"), &identity).unwrap();
         assert!(theirs.root > 0 && theirs.newest() >= Some(theirs.root), "{theirs:?}");
         assert!(theirs.votes.values().flatten().all(|vote| matches!(vote, Vote::Notarize { .. })), "{theirs:?}");
-        assert_eq!(VoteHistory::read_data(&theirs.data()), Ok(theirs));
+        assert_eq!(VoteHistory::read_data(&theirs.data(), true), Ok(theirs));
     }
 
     #[test]
@@ -289,7 +296,7 @@ mod tests {
             for to in [0, 1, 0x7f, 0xff] {
                 let mut bytes = data.clone();
                 bytes[at] = to;
-                let _ = VoteHistory::read_data(&bytes);
+                let _ = VoteHistory::read_data(&bytes, true);
             }
         }
     }
@@ -301,6 +308,6 @@ mod tests {
         let skip = Vote::Skip { slot: 9 }.signed_bytes(0);
         let at = data.windows(skip.len()).position(|bytes| bytes == skip).expect("it is there");
         data[at] = 2;
-        assert_eq!(VoteHistory::read_data(&data), Err(HistoryError::Torn(9)));
+        assert_eq!(VoteHistory::read_data(&data, true), Err(HistoryError::Torn(9)));
     }
 }

@@ -32,7 +32,7 @@ use {
 };
 
 /// An Alpenglow vote for one slot. Tower BFT votes are in the crate `vote`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub enum Vote {
     Notarize {
         slot: Slot,

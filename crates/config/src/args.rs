@@ -24,6 +24,7 @@ mod pair_jobs;
 mod rpc_limits;
 mod run;
 mod shadow;
+mod signer;
 mod snapshots;
 mod store;
 mod test_validator;
@@ -74,6 +75,7 @@ pub use {
     rpc_limits::RpcLimitArgs,
     run::{Failback, FailoverMode, OnLoss, OnRestart, PublicArgs, RunArgs, UseArchives},
     shadow::ShadowArgs,
+    signer::{SignerCommand, SignerSocket},
     snapshots::{ArchiveFormat, SnapshotArgs},
     store::{StoreArgs, TowerStorageKind},
     test_validator::TestValidatorArgs,
@@ -335,4 +337,9 @@ pub enum Command {
     },
     /// Run the service that lets agave vote when both machines of a pair fail, or move the identity to agave and back
     Fallback(Box<FallbackArgs>),
+    /// Run the signer as a service under a user of its own, or give it keys. A plain validator starts its own signer
+    Signer {
+        #[command(subcommand)]
+        command: SignerCommand,
+    },
 }

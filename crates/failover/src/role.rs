@@ -19,7 +19,7 @@ use {
     tandem_coordination::{facts::SEALED, fallback::WITH_AGAVE},
     tandem_env::exit::Failure,
     tandem_fence::records::ReleaseCause,
-    tandem_identity::{HeldKey, Keyring},
+    tandem_identity::{Key, Keyring},
     tandem_monitor::{
         chain::ChainStatus,
         owner::Monitor,
@@ -30,7 +30,7 @@ use {
         machine::Machine,
     },
     tandem_tower_storage::Claim,
-    tandem_types::{BlockKey, Keypair, MonoTime, Pubkey, Signer, Slot, Term},
+    tandem_types::{BlockKey, MonoTime, Pubkey, Slot, Term},
     tandem_vote::AdoptedTower,
 };
 
@@ -56,9 +56,9 @@ pub struct RoleDriver {
     requests: u64,
     unanswered: BTreeSet<RequestId>,
     /// The unstaked keypairs of `set-identity` requests that are not answered yet.
-    standby_keys: BTreeMap<RequestId, Keypair>,
+    standby_keys: BTreeMap<RequestId, Key>,
     /// The pending `set-identity` request whose key is in the keyring, and the key that it replaced, if any.
-    brought: Option<(RequestId, Option<HeldKey>)>,
+    brought: Option<(RequestId, Option<Key>)>,
     claim: Option<Claim>,
     /// The last voted block in the tower that this node took over with the identity.
     adopted_vote: Option<BlockKey>,
@@ -196,7 +196,7 @@ impl RoleDriver {
         &mut self,
         now: MonoTime,
         request: RequestId,
-        keypair: Keypair,
+        keypair: Key,
         flags: IdentityFlags,
         io: &mut impl RoleIo,
     ) -> Result<(), Failure> {

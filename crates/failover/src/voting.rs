@@ -30,7 +30,7 @@ use {
     std::time::Duration,
     tandem_env::exit::Failure,
     tandem_fence::{error::RecordError, owned_term::votes::RecordedBatch},
-    tandem_identity::{HashedVotes, Permit, VoteKeys},
+    tandem_identity::{Permit, VoteKeys},
     tandem_monitor::latency::StoreLatency,
     tandem_role::event::Event as RoleEvent,
     tandem_types::{MonoTime, Pubkey, Slot},
@@ -42,7 +42,6 @@ pub struct VotingDriver<P> {
     io: P,
     keys: VoteKeys,
     vote_account: Option<Pubkey>,
-    shred_version: u16,
     /// The permission to sign as the identity. It is `None` on a standby, or once the vote store reports a takeover.
     permit: Option<Permit>,
     queue: Queue,
@@ -54,7 +53,7 @@ pub struct VotingDriver<P> {
 
 /// The context of a vote store request, which is kept until its result arrives.
 enum PendingRequest {
-    Write { slots: Vec<Slot>, votes: Vec<QueuedVotes>, hashed: HashedVotes },
+    Write { slots: Vec<Slot>, votes: Vec<QueuedVotes> },
     TowerVote { id: VoteRequestId, slot: Slot, timing: VoteTiming },
     Other,
 }
@@ -71,19 +70,16 @@ struct VoteTiming {
 pub struct VotingSetup {
     pub keys: VoteKeys,
     pub vote_account: Option<Pubkey>,
-    /// The cluster's shred version, which is part of every Alpenglow vote's signed bytes.
-    pub shred_version: u16,
 }
 
 impl<P: VotingIo> VotingDriver<P> {
     /// Creates a driver that signs nothing until the role driver sends `StoreCommand::Resume`.
     pub fn new(io: P, setup: VotingSetup) -> Self {
-        let VotingSetup { keys, vote_account, shred_version } = setup;
+        let VotingSetup { keys, vote_account } = setup;
         Self {
             io,
             keys,
             vote_account,
-            shred_version,
             permit: None,
             queue: Queue::default(),
             in_flight: None,
@@ -154,8 +150,8 @@ impl<P: VotingIo> VotingDriver<P> {
             self.submit(Task::Write { slots: slots.clone(), votes: votes.iter().map(casts).collect() })?;
         // Hashing to the curve is a third of a signature's work and needs no key, so it overlaps the store's write.
         let to_sign = votes.iter().flat_map(|votes| &votes.order.votes).map(|cast| cast.vote);
-        let hashed = self.keys.hash_votes(to_sign, self.shred_version);
-        self.in_flight = Some((PendingRequest::Write { slots, votes, hashed }, submitted_at));
+        self.keys.prepare_votes(to_sign.collect());
+        self.in_flight = Some((PendingRequest::Write { slots, votes }, submitted_at));
         Ok(())
     }
 
@@ -207,7 +203,7 @@ impl<P: VotingIo> VotingDriver<P> {
         let (request, submitted_at) = self.in_flight.take().expect("invariant: a result answers a request");
         let now = self.io.now();
         match (request, result) {
-            (PendingRequest::Write { slots, votes, hashed }, StoreResult::Written { batch, newest_vote }) => {
+            (PendingRequest::Write { slots, votes }, StoreResult::Written { batch, newest_vote }) => {
                 match batch {
                     Ok(RecordedBatch { claims, votes: proof }) => {
                         assert_eq!(votes.len(), proof.len(), "each vote request has one result");
@@ -215,7 +211,7 @@ impl<P: VotingIo> VotingDriver<P> {
                         // Claims go first: a leader slot has a deadline of milliseconds, a vote one of eight slots.
                         self.claims.add(claims);
                         self.answer_claims(&slots)?;
-                        let write = votes::CompletedWrite { hashed, newest_vote, at: now };
+                        let write = votes::CompletedWrite { newest_vote, at: now };
                         let mut results = votes.into_iter().zip(proof);
                         results.try_for_each(|(request, proof)| self.release_votes(request, proof, &write))
                     }

@@ -15,6 +15,7 @@ pub mod quic_streams;
 pub mod reed_solomon;
 pub mod repair;
 pub mod shreds;
+pub mod signer;
 pub mod snapshot;
 pub mod store_records;
 pub mod turbine;
@@ -37,6 +38,7 @@ pub static ALL: &[&crate::Target] = &[
     &reed_solomon::TARGET,
     &repair::TARGET,
     &shreds::TARGET,
+    &signer::TARGET,
     &snapshot::TARGET,
     &store_records::TARGET,
     &turbine::TARGET,

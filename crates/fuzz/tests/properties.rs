@@ -54,6 +54,7 @@ properties! {
     reed_solomon: 1_000,
     repair: 10_000,
     shreds: 500,
+    signer: 1_000,
     snapshot: 80,
     store_records: 3_000,
     turbine: 300,

@@ -1,22 +1,21 @@
 //! Signs the shreds of one block, each FEC set once. The leader slot must first be reserved in the vote store.
 
 use {
-    crate::{key::SecretKey, keyring::Keyring, permit::Permit, refusal::Refusal},
-    solana_message::Message,
+    crate::{keyring::Keyring, permit::Permit, refusal::Refusal},
     solana_transaction::Transaction,
-    std::{fmt, sync::Arc},
+    std::fmt,
     tandem_fence::proofs::{LeaderSlotClaim, RecordPosition},
+    tandem_signer::{Key, Payload, crank_message},
     tandem_tips::Crank,
-    tandem_types::{Hash, Signature, Signer, Slot, Term, VersionedTransaction},
+    tandem_types::{Hash, Signature, Slot, Term, VersionedTransaction},
 };
 
 /// Signs the shreds' Merkle roots for one leader slot, which this machine has reserved in the vote store.
 pub struct BlockSigner {
-    key: Arc<SecretKey>,
+    key: Key,
     claim: LeaderSlotClaim,
     permit: Permit,
-    /// The lowest FEC set index that may still be signed. A second Merkle root for a set would be a duplicate block.
-    next_set: u32,
+    shred_version: u16,
     cranks_left: u8,
 }
 
@@ -39,20 +38,16 @@ impl BlockSigner {
     /// Signs the Merkle root of the FEC set with index `set`. It refuses a set that is repeated or out of order.
     pub fn sign_shred_root(&mut self, set: u32, root: &Hash) -> Result<Signature, Refusal> {
         self.permit.admits(self.claim.term())?;
-        if set < self.next_set {
-            return Err(Refusal::SetSignedBefore { slot: self.slot(), set, next: self.next_set });
-        }
-        self.next_set = set.saturating_add(1);
-        Ok(self.key.sign_message(root.as_ref()))
+        let payload = Payload::FecSet { slot: self.slot(), set, root: *root, shred_version: self.shred_version };
+        Ok(self.key.sign_payload(payload)?)
     }
 
     /// Builds and signs the transaction that cranks Jito's tip programs. Fails after `CRANKS_MAX` in one block.
     pub fn sign_tip_crank(&mut self, crank: &Crank, blockhash: Hash) -> Result<VersionedTransaction, Refusal> {
         self.permit.admits(self.claim.term())?;
         self.cranks_left = self.cranks_left.checked_sub(1).ok_or(Refusal::CrankSignedBefore(self.slot()))?;
-        let identity = self.claim.identity();
-        let message = Message::new_with_blockhash(&crank.instructions(identity), Some(identity), &blockhash);
-        Ok(Transaction { signatures: vec![self.key.sign_message(&message.serialize())], message }.into())
+        let signatures = vec![self.key.sign_payload(Payload::TipCrank { order: crank.order(), blockhash })?];
+        Ok(Transaction { signatures, message: crank_message(crank, self.claim.identity(), &blockhash) }.into())
     }
 }
 
@@ -60,13 +55,19 @@ impl Keyring {
     pub(crate) fn block_signer(&self, claim: LeaderSlotClaim, permit: &Permit) -> Result<BlockSigner, Refusal> {
         permit.admits(claim.term())?;
         let key = self.identity_key(claim.identity())?;
-        Ok(BlockSigner { key, claim, permit: permit.clone(), next_set: 0, cranks_left: CRANKS_MAX })
+        Ok(BlockSigner {
+            key,
+            claim,
+            permit: permit.clone(),
+            shred_version: self.shred_version,
+            cranks_left: CRANKS_MAX,
+        })
     }
 }
 
 impl fmt::Debug for BlockSigner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BlockSigner").field("claim", &self.claim).field("next_set", &self.next_set).finish()
+        f.debug_struct("BlockSigner").field("claim", &self.claim).finish()
     }
 }
 

@@ -3,7 +3,8 @@
 use {
     crate::{Keyring, Permit, Refusal},
     std::sync::Arc,
-    tandem_types::{Pubkey, Signature, Signer},
+    tandem_signer::{Payload, engine_login_text},
+    tandem_types::{Pubkey, Signature},
 };
 
 /// Signs logins to a block engine or a BAM node, and nothing else.
@@ -19,41 +20,28 @@ impl Keyring {
 
 impl EngineKeys {
     /// Returns the block engine login text `<identity>-<challenge>` and its signature.
-    ///
-    /// The identity prefix keeps a hostile engine from getting anything else signed. With it, the text is too long for
-    /// a shred's Merkle root, is not the text that derives the BLS key, and cannot be a transaction message, because
-    /// its first byte would ask for more signers than the text has room for.
     pub fn sign_login(
         &self,
         identity: &Pubkey,
         permit: &Permit,
         challenge: &str,
     ) -> Result<(String, Signature), Refusal> {
-        let text = format!("{identity}-{challenge}");
-        self.sign(identity, permit, &text, challenge).map(|signature| (text, signature))
+        Ok((engine_login_text(identity, challenge), self.sign(identity, permit, Payload::EngineLogin(challenge))?))
     }
 
-    /// Signs a BAM node's login challenge after BAM's fixed prefix. The signature cannot be misused for a transaction,
-    /// because the prefix's first byte, read as a message header, asks for 88 signers.
+    /// Signs a BAM node's login challenge after BAM's fixed prefix.
     pub fn sign_bam_login(&self, identity: &Pubkey, permit: &Permit, challenge: &str) -> Result<Signature, Refusal> {
-        self.sign(identity, permit, &format!("X_OFF_CHAIN_JITO_BAM_V1\0{challenge}"), challenge)
+        self.sign(identity, permit, Payload::BamLogin(challenge))
     }
 
-    fn sign(&self, identity: &Pubkey, permit: &Permit, text: &str, challenge: &str) -> Result<Signature, Refusal> {
+    fn sign(&self, identity: &Pubkey, permit: &Permit, login: Payload<'_>) -> Result<Signature, Refusal> {
         permit.admits(permit.term())?;
-        // The signature of any 32 bytes is valid for the shreds that have them as their Merkle root.
-        let is_like_a_root = text.len() == 32;
-        if is_like_a_root || !(1..=CHALLENGE_BYTES_MAX).contains(&challenge.len()) {
-            return Err(Refusal::Challenge { bytes: challenge.len() });
-        }
         if self.0.identity() != Some(*identity) {
             return Err(Refusal::NoIdentityKey(*identity));
         }
-        Ok(self.0.identity_key(identity)?.sign_message(text.as_bytes()))
+        Ok(self.0.identity_key(identity)?.sign_payload(login)?)
     }
 }
-
-const CHALLENGE_BYTES_MAX: usize = 128;
 
 #[cfg(test)]
 mod tests {
@@ -73,7 +61,10 @@ mod tests {
             assert!(tandem_types::verify_signature(&signature, &identity, text.as_bytes()));
         }
         for bytes in [0, 129] {
-            assert_eq!(keys.sign_login(&identity, &permit, &"x".repeat(bytes)), Err(Refusal::Challenge { bytes }));
+            assert_eq!(
+                keys.sign_login(&identity, &permit, &"x".repeat(bytes)),
+                Err(tandem_signer::Denial::Challenge { bytes }.into())
+            );
         }
         let is_refused = |bytes: &usize| keys.sign_bam_login(&identity, &permit, &"x".repeat(*bytes)).is_err();
         assert_eq!(Vec::from_iter((0..130).filter(is_refused)), [0, 8, 129]);

@@ -2,14 +2,15 @@
 //! unlocks and replaces keys, is for the role driver and for operators' commands.
 
 use {
-    crate::{BlockSigner, HashedVotes, Keyring, NodeKey, Permit, Refusal, SignedTowerVote, SigningResult, VoteSigner},
+    crate::{BlockSigner, Keyring, NodeKey, Permit, Refusal, SignedTowerVote, SigningResult, VoteSigner},
     std::sync::Arc,
     tandem_bls::{Vote, VoteHistory},
     tandem_fence::{
         proofs::{LeaderSlotClaim, RecordedTowerVote, RecordedVotes},
         tower::TowerSigner,
     },
-    tandem_types::{Keypair, Pubkey, Signature, Signer, Slot},
+    tandem_signer::{Key, Payload},
+    tandem_types::{Pubkey, Signature, Slot},
     tandem_wire::tower_file::SavedTower,
 };
 
@@ -62,9 +63,9 @@ impl VoteKeys {
         self.0.sign_tower_vote(recorded, permit, authorized_voter)
     }
 
-    /// Hashes Alpenglow votes with the cluster's shred version, so that signing them later is faster.
-    pub fn hash_votes(&self, votes: impl Iterator<Item = Vote>, shred_version: u16) -> HashedVotes {
-        self.0.hash_votes(votes, shred_version)
+    /// Lets the signer hash Alpenglow votes, so that signing them later is faster. This call does not wait.
+    pub fn prepare_votes(&self, votes: Vec<Vote>) {
+        self.0.prepare_votes(votes);
     }
 
     /// Signs Alpenglow votes that the vote store has recorded, each with the key that `voter_of` gives for its slot.
@@ -73,15 +74,13 @@ impl VoteKeys {
         recorded: &RecordedVotes,
         permit: &Permit,
         voter_of: impl FnMut(Slot) -> Option<VoteSigner>,
-        hashed: &HashedVotes,
     ) -> Result<SigningResult, Refusal> {
-        self.0.sign_votes(recorded, permit, voter_of, hashed)
+        self.0.sign_votes(recorded, permit, voter_of)
     }
 
     /// Returns the bytes of agave's vote history file, or `None` if the identity's key is not here.
     pub fn sign_history(&self, history: &VoteHistory) -> Option<Vec<u8>> {
-        let key = self.0.known_key(&history.node)?;
-        Some(history.write(|data| key.sign_message(data)))
+        crate::sign_history(&self.0.known_key(&history.node)?, history).ok()
     }
 
     /// Returns the unstaked identity that this node uses as a standby.
@@ -98,7 +97,7 @@ impl TowerSigner for VoteKeys {
 
     fn sign_tower(&self, tower: &SavedTower) -> Option<Signature> {
         let key = self.0.identity_key(&tower.node_pubkey).ok()?;
-        Some(key.sign_message(&tower.signable_bytes()))
+        key.sign_payload(Payload::TowerFile(&tower.signable_bytes())).ok()
     }
 }
 
@@ -111,7 +110,7 @@ impl BlockKeys {
 
 impl AuthorizedVoters {
     /// Adds the key of an authorized voter.
-    pub fn add(&self, key: Keypair) {
+    pub fn add(&self, key: Key) {
         self.0.add_voter(key);
     }
 
@@ -123,6 +122,11 @@ impl AuthorizedVoters {
     /// Returns the public keys of the authorized voters.
     pub fn list(&self) -> Vec<Pubkey> {
         self.0.voters()
+    }
+
+    /// Returns whether the node expects this key from a signer service, which does not hold it yet.
+    pub fn awaits_key(&self, pubkey: &Pubkey) -> bool {
+        self.0.awaits_key(pubkey)
     }
 
     /// Returns whether any key may sign votes. The identity's own key counts.

@@ -1,10 +1,7 @@
-//! Holds the secret keys, and hands out only signatures.
-//!
-//! A `Keypair` wipes its secret when dropped (ed25519-dalek's `zeroize`). This crate never clones or prints one.
+//! Tracks which key is the staked identity, which are voters, and which one the node shows in gossip.
 
 use {
     crate::{
-        key::SecretKey,
         node::NodeKey,
         permit::{Permit, PermitCounter},
         refusal::Refusal,
@@ -17,31 +14,32 @@ use {
             atomic::{AtomicBool, Ordering::Relaxed},
         },
     },
-    tandem_types::{Keypair, Pubkey, Signer, Term},
+    tandem_signer::Key,
+    tandem_types::{Pubkey, Term},
 };
 
-/// All secret keys of the node. Signing goes through the handles in `handles.rs`.
+/// All keys of the node. Signing goes through the handles in `handles.rs`.
 pub struct Keyring {
     /// The unstaked key that this node uses as a standby.
-    standby: ArcSwap<SecretKey>,
+    standby: ArcSwap<Key>,
     /// The staked identity's key, if the node has it.
-    identity: ArcSwapOption<SecretKey>,
+    identity: ArcSwapOption<Key>,
     /// The staked key that the node started with, kept so that it can return to it after using another identity.
-    first: OnceLock<Arc<SecretKey>>,
+    first: OnceLock<Key>,
     /// The keys of the authorized voters, for any epoch.
-    voters: ArcSwap<Vec<Arc<SecretKey>>>,
+    voters: ArcSwap<Vec<Key>>,
     /// Whether the identity's key may sign votes. It is false after all authorized voters were removed.
     identity_votes: AtomicBool,
     /// The key that gossip, repair and TLS use now, which is the standby key or the staked identity's.
-    gossip_identity: ArcSwap<SecretKey>,
+    gossip_identity: ArcSwap<Key>,
     gate: PermitCounter,
-    pub(crate) leaves_votes_blank: bool,
+    pub(crate) shred_version: u16,
 }
 
 impl Keyring {
     /// Creates a keyring that signs no votes or blocks yet, and uses the unstaked key `standby` in gossip.
-    pub fn new(standby: Keypair) -> Self {
-        let standby = Arc::new(SecretKey::from(standby));
+    pub fn new(standby: impl Into<Key>) -> Self {
+        let standby = Arc::new(standby.into());
         Self {
             gossip_identity: ArcSwap::new(standby.clone()),
             standby: ArcSwap::new(standby),
@@ -50,61 +48,61 @@ impl Keyring {
             voters: ArcSwap::default(),
             identity_votes: AtomicBool::new(true),
             gate: PermitCounter::default(),
-            leaves_votes_blank: false,
+            shred_version: 0,
         }
     }
 
-    /// Creates a keyring for the simulator, which makes all checks but returns zeros in place of costly BLS signatures.
-    pub fn with_blank_votes(standby: Keypair) -> Self {
-        Self { leaves_votes_blank: true, ..Self::new(standby) }
+    /// Sets the cluster's shred version. Votes cover it, and it tells the signer when a hard fork has reopened slots.
+    pub fn with_shred_version(self, shred_version: u16) -> Self {
+        Self { shred_version, ..self }
     }
 
     /// Stores the staked identity's key at startup. Signing with it still needs a permit.
-    pub fn hold_identity(&self, key: Keypair) -> Pubkey {
+    pub fn hold_identity(&self, key: impl Into<Key>) -> Pubkey {
+        let key: Key = key.into();
         let pubkey = key.pubkey();
         self.identity_votes.store(true, Relaxed);
         let known = self.identity.load().as_ref().is_some_and(|held| held.pubkey() == pubkey);
         if !known {
             // Any permit that exists was issued for another identity.
             self.gate.lock();
-            let key = Arc::new(SecretKey::from(key));
             self.first.get_or_init(|| key.clone());
-            self.identity.store(Some(key));
+            self.identity.store(Some(Arc::new(key)));
         }
         pubkey
     }
 
     /// Stops all vote and block signing and replaces the staked key. Returns the old key for `put_back_identity`.
-    pub fn exchange_identity(&self, key: Keypair) -> Option<HeldKey> {
+    pub fn exchange_identity(&self, key: Key) -> Option<Key> {
         self.gate.lock();
         self.identity_votes.store(true, Relaxed);
-        self.identity.swap(Some(Arc::new(key.into()))).map(HeldKey)
+        self.identity.swap(Some(Arc::new(key))).map(Arc::unwrap_or_clone)
     }
 
     /// Stops all vote and block signing, and restores the staked key that `exchange_identity` has replaced.
-    pub fn put_back_identity(&self, key: Option<HeldKey>) {
+    pub fn put_back_identity(&self, key: Option<Key>) {
         self.gate.lock();
-        self.identity.store(key.map(|key| key.0));
+        self.identity.store(key.map(Arc::new));
     }
 
     /// Makes `identity` the staked identity. Returns false unless its key is held, as an identity or as a voter.
     pub fn select_identity(&self, identity: &Pubkey) -> bool {
         let Some(key) = self.known_key(identity) else { return false };
         if self.identity() != Some(*identity) {
-            self.put_back_identity(Some(HeldKey(key)));
+            self.put_back_identity(Some(key));
         }
         true
     }
 
     /// Returns whether the key of `identity` is here, as an identity or as an authorized voter.
     pub fn knows_identity(&self, identity: &Pubkey) -> bool {
-        self.known_key(identity).is_some()
+        self.known_key(identity).is_some_and(|key| key.is_loaded())
     }
 
     /// Adds an authorized voter and returns its public key.
-    pub fn add_voter(&self, key: Keypair) -> Pubkey {
+    pub fn add_voter(&self, key: impl Into<Key>) -> Pubkey {
+        let key: Key = key.into();
         let pubkey = key.pubkey();
-        let key = Arc::new(SecretKey::from(key));
         self.voters.rcu(|voters| {
             let others = voters.iter().filter(|voter| voter.pubkey() != pubkey).cloned();
             others.chain([key.clone()]).collect::<Vec<_>>()
@@ -155,7 +153,7 @@ impl Keyring {
 
     /// Switches gossip, repair and TLS to the staked identity. Fails if its key is not here.
     pub fn gossip_as_identity(&self, identity: &Pubkey) -> Result<(), Refusal> {
-        self.gossip_identity.store(self.identity_key(identity)?);
+        self.gossip_identity.store(Arc::new(self.identity_key(identity)?));
         Ok(())
     }
 
@@ -165,58 +163,53 @@ impl Keyring {
     }
 
     /// Replaces the standby key, and switches gossip, repair and TLS to it.
-    pub fn stand_by_as(&self, key: Keypair) -> Pubkey {
+    pub fn stand_by_as(&self, key: impl Into<Key>) -> Pubkey {
+        let key: Key = key.into();
         let pubkey = key.pubkey();
-        let key = Arc::new(SecretKey::from(key));
-        self.standby.store(key.clone());
-        self.gossip_identity.store(key);
+        self.standby.store(Arc::new(key));
+        self.gossip_as_standby();
         pubkey
     }
 
     /// Makes the key that the node started with its standby key if it is `unstaked`, and gossips as a standby.
     pub fn stand_by_as_first(&self, unstaked: &Pubkey) {
         if let Some(key) = self.first.get().filter(|key| key.pubkey() == *unstaked) {
-            self.standby.store(key.clone());
+            self.standby.store(Arc::new(key.clone()));
         }
         self.gossip_as_standby();
     }
 
     /// Returns the key that gossip, repair and TLS use now.
     pub fn node(&self) -> NodeKey {
-        NodeKey::new(self.gossip_identity.load_full())
+        NodeKey::new(Key::clone(&self.gossip_identity.load()))
     }
 
-    pub(crate) fn identity_key(&self, identity: &Pubkey) -> Result<Arc<SecretKey>, Refusal> {
-        let held = self.identity.load_full().into_iter().chain(self.first.get().cloned());
-        held.into_iter().find(|key| key.pubkey() == *identity).ok_or(Refusal::NoIdentityKey(*identity))
+    /// Returns whether this key belongs to a signer service, to which the operator has yet to send it.
+    pub fn awaits_key(&self, pubkey: &Pubkey) -> bool {
+        self.known_key(pubkey).is_some_and(|key| !key.is_loaded())
     }
 
-    pub(crate) fn known_key(&self, identity: &Pubkey) -> Option<Arc<SecretKey>> {
+    fn identity_keys(&self) -> impl Iterator<Item = Key> {
+        self.identity.load().as_deref().cloned().into_iter().chain(self.first.get().cloned())
+    }
+
+    pub(crate) fn identity_key(&self, identity: &Pubkey) -> Result<Key, Refusal> {
+        self.identity_keys().find(|key| key.pubkey() == *identity).ok_or(Refusal::NoIdentityKey(*identity))
+    }
+
+    pub(crate) fn known_key(&self, identity: &Pubkey) -> Option<Key> {
         let voting = || self.voters.load().iter().find(|key| key.pubkey() == *identity).cloned();
         self.identity_key(identity).ok().or_else(voting)
     }
 
-    /// Returns all keys that may sign votes: the authorized voters and the identity's own.
-    pub(crate) fn voting_keys(&self) -> Vec<Arc<SecretKey>> {
-        let own = self.identity.load_full().into_iter().chain(self.first.get().cloned());
-        let own = own.filter(|_| self.identity_votes.load(Relaxed));
-        self.voters.load().iter().cloned().chain(own).collect()
+    /// Returns all keys that can sign votes: the authorized voters and the identity's own.
+    pub(crate) fn voting_keys(&self) -> Vec<Key> {
+        let own = self.identity_keys().filter(|_| self.identity_votes.load(Relaxed));
+        self.voters.load().iter().cloned().chain(own).filter(Key::is_loaded).collect()
     }
 
-    pub(crate) fn voter(&self, voter: &Pubkey) -> Result<Arc<SecretKey>, Refusal> {
-        let named = self.voters.load().iter().find(|key| key.pubkey() == *voter).cloned();
-        let as_itself = || self.identity_key(voter).ok().filter(|_| self.identity_votes.load(Relaxed));
-        named.or_else(as_itself).ok_or(Refusal::NoVoterKey(*voter))
-    }
-}
-
-/// An identity's key that was replaced in the keyring and can be put back.
-pub struct HeldKey(Arc<SecretKey>);
-
-impl HeldKey {
-    /// Returns the public key of the replaced identity.
-    pub fn pubkey(&self) -> Pubkey {
-        self.0.pubkey()
+    pub(crate) fn voter(&self, voter: &Pubkey) -> Result<Key, Refusal> {
+        self.voting_keys().into_iter().find(|key| key.pubkey() == *voter).ok_or(Refusal::NoVoterKey(*voter))
     }
 }
 

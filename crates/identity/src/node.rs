@@ -2,20 +2,21 @@
 //! method that signs nothing else, so no vote and no Merkle root can be signed here.
 
 use {
-    crate::{key::SecretKey, refusal::Refusal},
-    std::{fmt, sync::Arc},
-    tandem_types::{Pubkey, Signature, Signer},
-    tandem_wire::NodeMessage,
+    crate::refusal::Refusal,
+    std::fmt,
+    tandem_signer::{Key, Payload},
+    tandem_types::{Pubkey, Signature},
+    tandem_wire::{NodeMessage, NodePayload},
 };
 
 /// The node's key for gossip, repair and TLS, as it was when it was taken from the keyring.
 #[derive(Clone)]
 pub struct NodeKey {
-    key: Arc<SecretKey>,
+    key: Key,
 }
 
 impl NodeKey {
-    pub(crate) fn new(key: Arc<SecretKey>) -> Self {
+    pub(crate) fn new(key: Key) -> Self {
         Self { key }
     }
 
@@ -24,15 +25,20 @@ impl NodeKey {
         self.key.pubkey()
     }
 
-    /// Signs a gossip or repair message.
+    /// Signs a gossip or repair message. If the signer refuses, which it reports, peers get zeros and drop the message.
     pub fn sign(&self, message: &NodeMessage<'_>) -> Signature {
-        self.key.sign_message(message)
+        self.key.sign_payload(Payload::Node(vec![message.payload().clone()])).unwrap_or_default()
     }
 
-    /// Signs `message` only if it begins like the signed content of a TLS 1.3 handshake (RFC 8446, 4.4.3).
+    /// Signs many messages with one request. Returns no signatures if the signer refuses.
+    pub fn sign_all(&self, payloads: Vec<NodePayload>) -> Vec<Signature> {
+        let bytes: Vec<u8> = self.key.sign_payload_as(Payload::Node(payloads)).unwrap_or_default();
+        bytes.as_chunks::<64>().0.iter().copied().map(Signature::from).collect()
+    }
+
+    /// Signs `message` only if it is the signed content of a TLS 1.3 handshake.
     pub fn sign_handshake(&self, message: &[u8]) -> Result<Signature, Refusal> {
-        let is_tls = message.strip_prefix(&[b' '; 64]).is_some_and(|rest| rest.starts_with(b"TLS 1.3, "));
-        if is_tls { Ok(self.key.sign_message(message)) } else { Err(Refusal::NotAHandshake) }
+        Ok(self.key.sign_payload(Payload::Handshake(message))?)
     }
 }
 

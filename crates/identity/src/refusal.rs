@@ -21,12 +21,8 @@ pub enum Refusal {
         "no key here belongs to the BLS key that the vote account has for slot {0}: `validator doctor` says which does"
     )]
     NoBlsKey(Slot),
-    #[error("slot {slot}: FEC set {set} does not come after the sets signed before it (next is {next})")]
-    SetSignedBefore { slot: Slot, set: u32, next: u32 },
-    #[error("this is not a TLS handshake")]
-    NotAHandshake,
     #[error("the block of slot {0} has had as many tip cranks as a block may have")]
     CrankSignedBefore(Slot),
-    #[error("a login challenge has 1 to 128 bytes, but not 8 for BAM, and this one has {bytes}")]
-    Challenge { bytes: usize },
+    #[error(transparent)]
+    Signer(#[from] tandem_signer::Denial),
 }

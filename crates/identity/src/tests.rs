@@ -22,6 +22,7 @@ use {
             decision::{Tower, TowerVoteDecision, TowerVoteKind},
         },
     },
+    tandem_signer::Denial,
     tandem_tower_storage::{ClaimRequest, MemoryKv, SystemRetryClock, VoteStore, VoteStoreConfig},
     tandem_types::{
         BlockId, Hash, InstanceId, Keypair, Pubkey, Signer, Slot, Term, UnixMillis, VersionedTransaction,
@@ -54,7 +55,7 @@ const VOTER: u8 = 2;
 const STANDBY: u8 = 3;
 
 fn keyring() -> Keyring {
-    let keyring = Keyring::new(key(STANDBY));
+    let keyring = Keyring::new(key(STANDBY)).with_shred_version(3);
     keyring.hold_identity(key(IDENTITY));
     keyring.add_voter(key(VOTER));
     keyring
@@ -114,10 +115,6 @@ fn claimed(store: &mut VoteStore, slot: Slot) -> LeaderSlotClaim {
     store.claim_leader_slot(slot).unwrap()
 }
 
-fn unhashed() -> crate::HashedVotes {
-    Keyring::new(Keypair::new()).hash_votes([].into_iter(), 3)
-}
-
 #[test]
 fn a_recorded_vote_becomes_agaves_transaction() {
     let keyring = keyring();
@@ -171,16 +168,16 @@ fn recorded_votes_are_signed_with_the_voters_derived_key() {
         root: 0,
     };
     let recorded = store.record_votes(decision).unwrap();
-    let hashed = keyring.hash_votes(recorded.votes().iter().copied(), 3);
+    keyring.prepare_votes(recorded.votes().into());
     let SigningResult { signed, unsigned } =
-        keyring.vote_keys().sign_votes(&recorded, &permit, |_| Some(VoteSigner::Authorized(voter)), &hashed).unwrap();
+        keyring.vote_keys().sign_votes(&recorded, &permit, |_| Some(VoteSigner::Authorized(voter))).unwrap();
     assert_eq!(unsigned, []);
     let secret = BlsSecretKey::derive(&key(VOTER)).unwrap();
     assert_eq!(signed.votes(), votes.map(|vote| (vote, secret.sign(vote, 3))));
     assert_eq!(signed.at(), recorded.at());
     let unsigned = |voter: Option<Pubkey>| {
         let voter = voter.map(VoteSigner::Authorized);
-        keyring.sign_votes(&recorded, &permit, |_| voter, &unhashed()).unwrap().unsigned
+        keyring.sign_votes(&recorded, &permit, |_| voter).unwrap().unsigned
     };
     let stranger = key(77).pubkey();
     assert_eq!(unsigned(Some(stranger)), [(8, Refusal::NoVoterKey(stranger)); 2]);
@@ -188,13 +185,10 @@ fn recorded_votes_are_signed_with_the_voters_derived_key() {
     keyring.remove_voters();
     assert_eq!(unsigned(Some(voter)), [(8, Refusal::NoVoterKey(voter)); 2], "taken away");
     keyring.lock();
-    assert_eq!(
-        keyring.sign_votes(&recorded, &permit, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
-        Err(Refusal::Locked)
-    );
+    assert_eq!(keyring.sign_votes(&recorded, &permit, |_| Some(VoteSigner::Authorized(voter))), Err(Refusal::Locked));
     let later = keyring.unlock(Term(2));
     assert!(matches!(
-        keyring.sign_votes(&recorded, &later, |_| Some(VoteSigner::Authorized(voter)), &unhashed()),
+        keyring.sign_votes(&recorded, &later, |_| Some(VoteSigner::Authorized(voter))),
         Err(Refusal::OtherTerm { .. })
     ));
 }
@@ -214,12 +208,12 @@ fn votes_are_signed_with_the_key_that_they_are_checked_with() {
     for signer in [IDENTITY, VOTER] {
         let secret = BlsSecretKey::derive(&key(signer)).unwrap();
         let voter = Some(VoteSigner::Key(secret.public_key()));
-        let signed = keyring.sign_votes(&recorded, &permit, |_| voter, &unhashed()).unwrap().signed;
+        let signed = keyring.sign_votes(&recorded, &permit, |_| voter).unwrap().signed;
         assert_eq!(signed.votes(), [(vote, secret.sign(vote, 3))]);
     }
     let foreign = BlsSecretKey::derive(&key(77)).unwrap().public_key();
     assert!(!keyring.holds_bls_key(&foreign));
-    let signing = keyring.sign_votes(&recorded, &permit, |_| Some(VoteSigner::Key(foreign)), &unhashed()).unwrap();
+    let signing = keyring.sign_votes(&recorded, &permit, |_| Some(VoteSigner::Key(foreign))).unwrap();
     assert!(signing.signed.is_empty() && signing.unsigned == [(8, Refusal::NoBlsKey(8))], "{signing:?}");
     keyring.remove_voters();
     assert!(!keyring.holds_bls_key(&BlsSecretKey::derive(&key(IDENTITY)).unwrap().public_key()), "taken away");
@@ -236,7 +230,7 @@ fn a_vote_whose_voter_is_missing_does_not_keep_back_the_others() {
     let recorded = store.record_votes(VoteDecision { identity, vote_account, votes, root: 0 }).unwrap();
     let (here, elsewhere) = (key(VOTER).pubkey(), key(77).pubkey());
     let voter_of = |slot| Some(VoteSigner::Authorized(if slot == 8 { elsewhere } else { here }));
-    let SigningResult { signed, unsigned } = keyring.sign_votes(&recorded, &permit, voter_of, &unhashed()).unwrap();
+    let SigningResult { signed, unsigned } = keyring.sign_votes(&recorded, &permit, voter_of).unwrap();
     assert_eq!(signed.votes().iter().map(|(vote, _)| *vote).collect::<Vec<_>>(), [Vote::Skip { slot: 9 }]);
     assert_eq!(unsigned, [(8, Refusal::NoVoterKey(elsewhere))]);
 }
@@ -337,7 +331,7 @@ fn one_root_for_each_set_of_a_slot() {
     assert!(block.sign_shred_root(32, &root).is_ok());
     for set in [0, 32] {
         let refused = block.sign_shred_root(set, &Hash::default());
-        assert_eq!(refused, Err(Refusal::SetSignedBefore { slot: 4, set, next: 33 }));
+        assert_eq!(refused, Err(Denial::SetSignedBefore { slot: 4, set, next: 33 }.into()));
     }
     assert!(block.sign_shred_root(64, &root).is_ok());
 }
@@ -380,7 +374,7 @@ fn each_handle_signs_what_it_is_for_and_nothing_else() {
     let vote = keyring.vote_keys().sign_tower_vote(recorded(&mut store(1), 5, false), &permit, &identity).unwrap();
     assert!(node.sign_handshake(&tls()).is_ok());
     for bad in [vote.transaction().message.serialize(), vec![], vec![5; 32], vec![b' '; 100]] {
-        assert_eq!(node.sign_handshake(&bad), Err(Refusal::NotAHandshake), "{bad:?}");
+        assert_eq!(node.sign_handshake(&bad), Err(Denial::Malformed.into()), "{bad:?}");
     }
     assert!(keyring.vote_keys().sign_tower(&tower_of(identity)).is_some());
     assert_eq!(keyring.vote_keys().sign_tower(&tower_of(other)), None);

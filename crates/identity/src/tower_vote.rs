@@ -3,18 +3,10 @@
 
 use {
     crate::{keyring::Keyring, permit::Permit, refusal::Refusal},
-    solana_instruction::Instruction,
-    solana_message::Message,
     solana_transaction::Transaction,
-    solana_vote_interface::{
-        instruction::{tower_sync, tower_sync_switch},
-        state::{Lockout, TowerSync},
-    },
-    tandem_fence::{
-        proofs::{RecordPosition, RecordedTowerVote},
-        tower::decision::TowerVoteDecision,
-    },
-    tandem_types::{Hash, Pubkey, Signature, Signer, Slot, Term, VersionedTransaction},
+    tandem_fence::proofs::{RecordPosition, RecordedTowerVote},
+    tandem_signer::{Payload, tower_vote_message},
+    tandem_types::{Pubkey, Signature, Slot, Term, VersionedTransaction},
 };
 
 /// A recorded and signed vote transaction, which is ready to send.
@@ -73,34 +65,14 @@ impl Keyring {
         let decision = recorded.decision();
         let identity = self.identity_key(&decision.identity)?;
         let voter = self.voter(authorized_voter)?;
-        // A legacy message: fee payer first, then the voter if it is another key (replay_stage.rs:generate_vote_tx).
-        let instruction = instruction(decision, authorized_voter);
-        let message = Message::new_with_blockhash(&[instruction], Some(&decision.identity), &decision.recent_blockhash);
-        let bytes = message.serialize();
+        let (message, shred_version) = (tower_vote_message(decision, authorized_voter), self.shred_version);
+        let payload = || Payload::TowerVote { decision: decision.clone(), voter: *authorized_voter, shred_version };
         let signers = message.account_keys.iter().take(usize::from(message.header.num_required_signatures));
         let signatures = signers
             .map(|signer| if *signer == decision.identity { &identity } else { &voter })
-            .map(|key| key.sign_message(&bytes))
-            .collect();
+            .map(|key| key.sign_payload(payload()))
+            .collect::<Result<_, _>>()?;
         let transaction = VersionedTransaction::from(Transaction { signatures, message });
         Ok(SignedTowerVote { transaction, slot: decision.slot, at: recorded.at() })
-    }
-}
-
-fn instruction(decision: &TowerVoteDecision, voter: &Pubkey) -> Instruction {
-    let lockout = |(slot, count): &(Slot, u32)| Lockout::new_with_confirmation_count(*slot, *count);
-    let sync = TowerSync {
-        lockouts: decision.tower.votes.iter().map(lockout).collect(),
-        root: decision.tower.root,
-        hash: decision.hash,
-        timestamp: decision.timestamp,
-        block_id: decision.block_id,
-    };
-    let vote_account = &decision.vote_account;
-    if decision.switch {
-        // No cluster checks the proof; agave sends zeros.
-        tower_sync_switch(vote_account, voter, sync, Hash::default())
-    } else {
-        tower_sync(vote_account, voter, sync)
     }
 }

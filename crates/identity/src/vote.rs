@@ -2,10 +2,10 @@
 //! no other way to sign such a vote in this program.
 
 use {
-    crate::{key::SecretKey, keyring::Keyring, permit::Permit, refusal::Refusal},
-    std::{collections::BTreeMap, sync::Arc},
-    tandem_bls::{HashedVote, Vote},
+    crate::{keyring::Keyring, permit::Permit, refusal::Refusal},
+    tandem_bls::Vote,
     tandem_fence::proofs::{RecordPosition, RecordedVotes},
+    tandem_signer::{Key, Payload, Request},
     tandem_types::{Pubkey, Slot},
 };
 
@@ -50,19 +50,13 @@ pub struct SigningResult {
     pub unsigned: Vec<(Slot, Refusal)>,
 }
 
-/// The hashes of votes to sign. Hashing needs no key, so it runs while the vote store records the votes.
-pub struct HashedVotes {
-    votes: BTreeMap<Vote, HashedVote>,
-    shred_version: u16,
-}
-
-/// The most votes hashed while the vote store write runs. Hashing more could outlast the write and so delay signing.
-const HASHED_AHEAD_MAX: usize = 8;
-
 impl Keyring {
-    pub(crate) fn hash_votes(&self, votes: impl Iterator<Item = Vote>, shred_version: u16) -> HashedVotes {
-        let votes = votes.take(if self.leaves_votes_blank { 0 } else { HASHED_AHEAD_MAX });
-        HashedVotes { votes: votes.map(|vote| (vote, HashedVote::new(vote, shred_version))).collect(), shred_version }
+    pub(crate) fn prepare_votes(&self, votes: Vec<Vote>) {
+        // All voters are usually in one signer. Another one hashes a vote when it signs it.
+        if let Some(key) = self.voting_keys().first().filter(|_| !votes.is_empty()) {
+            let _signing_reports_a_loss =
+                key.signer().call(&Request::PrepareVotes { votes, shred_version: self.shred_version });
+        }
     }
 
     /// Returns whether this node can sign votes for this BLS public key.
@@ -70,9 +64,8 @@ impl Keyring {
         self.bls_key(public).is_some()
     }
 
-    fn bls_key(&self, public: &[u8; 48]) -> Option<Arc<SecretKey>> {
-        let is_it = |key: &Arc<SecretKey>| key.bls_key().is_some_and(|secret| secret.public_key() == *public);
-        self.voting_keys().into_iter().find(is_it)
+    fn bls_key(&self, public: &[u8; 48]) -> Option<Key> {
+        self.voting_keys().into_iter().find(|key| key.bls_public_key() == Some(*public))
     }
 
     pub(crate) fn sign_votes(
@@ -80,7 +73,6 @@ impl Keyring {
         recorded: &RecordedVotes,
         permit: &Permit,
         mut voter_of: impl FnMut(Slot) -> Option<VoteSigner>,
-        hashed: &HashedVotes,
     ) -> Result<SigningResult, Refusal> {
         permit.admits(recorded.term())?;
         // A vote does not name its sender. Peers take that from the connection, which needs the identity's key.
@@ -91,13 +83,7 @@ impl Keyring {
                 VoteSigner::Key(public) => (self.bls_key(&public), Refusal::NoBlsKey(vote.slot())),
                 VoteSigner::Authorized(voter) => (self.voter(&voter).ok(), Refusal::NoVoterKey(voter)),
             };
-            let key = key.ok_or(refusal)?;
-            let secret = key.bls_key().ok_or(refusal)?;
-            Ok(match hashed.votes.get(&vote) {
-                _ if self.leaves_votes_blank => [0; 192],
-                Some(point) => secret.sign_hashed(point),
-                None => secret.sign(vote, hashed.shred_version),
-            })
+            Ok(key.ok_or(refusal)?.sign_payload_as(Payload::Vote { vote, shred_version: self.shred_version })?)
         };
         let (mut votes, mut unsigned) = (Vec::new(), Vec::new());
         for vote in recorded.votes() {

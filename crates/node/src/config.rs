@@ -19,6 +19,7 @@ use {
         time::Duration,
     },
     tandem_etcd::EtcdOptions,
+    tandem_identity::{Key, Signers},
     tandem_notify::Receiver,
     tandem_telemetry::influx::Target,
     tandem_types::{Hash, Keypair, Pubkey, Signer, Slot},
@@ -164,8 +165,10 @@ pub struct SnapshotConfig {
 
 /// The keypairs that the operator has supplied. `Debug` prints only their public keys.
 pub struct Keys {
-    pub identity: Keypair,
-    pub authorized_voters: Vec<Keypair>,
+    pub signers: Signers,
+    pub identity: Key,
+    pub authorized_voters: Vec<Key>,
+    /// A development faucet signs transfers, which no signer does. So its secret stays in this process.
     pub faucet: Option<Keypair>,
 }
 
@@ -192,7 +195,7 @@ pub struct FailoverConfig {
 
 impl fmt::Debug for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let voters: Vec<Pubkey> = self.authorized_voters.iter().map(Signer::pubkey).collect();
+        let voters: Vec<Pubkey> = self.authorized_voters.iter().map(Key::pubkey).collect();
         f.debug_struct("Keys")
             .field("identity", &self.identity.pubkey())
             .field("authorized_voters", &voters)

@@ -8,6 +8,7 @@ pub mod notify;
 pub mod pair;
 mod relay;
 mod rpc;
+pub mod signer_watch;
 pub mod stranded;
 pub mod systemd;
 
@@ -74,6 +75,7 @@ impl Services {
             role: Box::new(move |request| role.send(RoleInput::Request(request))),
             contact: node_state.contact.clone(),
             status: node_state.status.clone(),
+            signers: config.keys.signers.clone(),
             voters: node.keyring.authorized_voters(),
             set_features: features::setter(config.clone(), node_state.clone()),
             set_log_filter: Box::new(logging::set_filter),

@@ -13,7 +13,7 @@ use {
     crate::{
         config::Config,
         divergence,
-        services::{Services, notify, stranded, systemd},
+        services::{Services, notify, signer_watch, stranded, systemd},
         shadow::Probe,
         signals,
         stage::StageThread,
@@ -61,6 +61,7 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     notify::start(config, node_state)?;
     first_bank::store_early_shreds(chain.early_shreds, node_state, node.writers.shreds.blocking())?;
     stranded.start()?;
+    signer_watch::start(&config.keys, &node)?;
     let listeners = Listeners::start(&process, &node)?;
     early.progress.finish();
     drop(early.announcer);
@@ -84,6 +85,10 @@ pub fn run_with_probe(config: Config, probe: Probe) -> Result<(), Failure> {
     listeners.udp.into_iter().for_each(|receiver| drop(receiver.join()));
     early.clients.shutdown_background();
     process.runtime.shutdown_timeout(Duration::from_millis(500));
+    let lost_signer = signer_watch::stop(&config.keys.signers);
+    // Unsigned votes may have ended the node first, with a status that its supervisor would not restart.
+    let is_consequence = matches!(reason.status, Status::Done | Status::Refused) && !signals::is_asked_to_end();
+    let reason = lost_signer.filter(|_| is_consequence).unwrap_or(reason);
     match reason.status {
         Status::Done if node_state.is_restarting.load(Relaxed) && !signals::is_asked_to_end() => {
             Err(stranded::restart(node_state.is_start_pending.load(Relaxed)))

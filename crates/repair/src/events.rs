@@ -5,7 +5,7 @@ use {
     tandem_shred::{BlockTree, Shred},
     tandem_types::{BlockId, Pubkey, Signature, Slot},
     tandem_wire::{
-        NodeMessage, Reject,
+        NodeMessage, NodePayload, Reject,
         repair::{RepairRequest, RequestHeader, RequestKind},
     },
 };
@@ -113,6 +113,14 @@ impl Request {
     /// Returns the signed request packet. `signer` must be the one with which the client made the request.
     pub fn sign(&self, signer: &dyn Signer) -> Vec<u8> {
         RepairRequest::ask(self.header, self.kind, |bytes| signer.sign(bytes)).encode()
+    }
+
+    /// Returns the packets of many requests, with their addresses. `sign` is called once for all of them.
+    pub fn sign_all(all: &[Self], sign: impl FnOnce(Vec<NodePayload>) -> Vec<Signature>) -> Vec<(SocketAddr, Vec<u8>)> {
+        let signatures = sign(all.iter().map(|it| RepairRequest::payload(&it.header, &it.kind)).collect());
+        let packet =
+            |(&Self { to, header, kind }, signature)| (to, RepairRequest::Ask { header, kind, signature }.encode());
+        all.iter().zip(signatures).map(packet).collect()
     }
 }
 

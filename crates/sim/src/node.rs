@@ -25,6 +25,7 @@ use {
     tandem_monitor::owner::AutoConfig,
     tandem_producer::{Leader, tower::WindowConfig},
     tandem_role::{Config, Machine, OnRestart, event::RequestId},
+    tandem_signer::{Key, Vault},
     tandem_types::{Block, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, UnixMillis},
     tandem_vote::ClockReadings,
 };
@@ -59,6 +60,9 @@ pub struct Host {
     pub memory: LastSeenFiles,
     /// Whether the machine has the vote account's next voter and next identity as `--authorized-voter` keys.
     pub has_voter: bool,
+    /// The signer service, whose memory outlives the validator's processes.
+    pub signer: Arc<Vault>,
+    pub shred_version: u16,
     /// Whether the machine distrusts (has quarantined) the vote store, and no operator has recovered it since.
     pub doubts: bool,
     pub wall_skew_ms: i64,
@@ -233,14 +237,15 @@ impl Process {
         instance[..8].copy_from_slice(&salt.to_le_bytes());
         instance[8] = node as u8;
         let instance = InstanceId(instance);
-        let keyring = Arc::new(Keyring::with_blank_votes(standby_key(node)));
+        let load = |keypair| Key::in_vault(&host.signer, keypair);
+        let keyring = Arc::new(Keyring::new(load(standby_key(node))).with_shred_version(host.shred_version));
         if spec.knows_identity {
-            keyring.hold_identity(identity.insecure_clone());
+            keyring.hold_identity(load(identity.insecure_clone()));
         }
-        keyring.add_voter(identity_key());
+        keyring.add_voter(load(identity_key()));
         if host.has_voter {
-            keyring.add_voter(voter_key());
-            keyring.add_voter(next_identity_key());
+            keyring.add_voter(load(voter_key()));
+            keyring.add_voter(load(next_identity_key()));
         }
         let known = spec.knows_identity.then_some(name);
         let machine = Machine::new(spec.config.clone(), instance, known, keyring.standby());

@@ -24,7 +24,7 @@ use {
         kv::WatchEvent,
         tower::{StoredTower, decision::Tower},
     },
-    tandem_identity::Permit,
+    tandem_identity::{Key, Permit},
     tandem_monitor::{
         chain::{Candidate, ChainStatus, LeaderSchedule},
         vote_log::BlockSample,
@@ -33,7 +33,7 @@ use {
         ExitStatus,
         event::{Event, HandoverReport, RequestId, RoleRefusal, TowerSource, Transition},
     },
-    tandem_types::{Keypair, MonoTime, Pubkey, Signer, Slot, Term, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, Slot, Term, UnixMillis},
     tandem_vote::AdoptedTower,
 };
 
@@ -83,8 +83,8 @@ impl RoleIo for SimIo<'_> {
         self.view.tip(self.chain)
     }
 
-    fn candidate(&self, with: Option<&Keypair>) -> Candidate {
-        self.view.candidate(self.chain, with.map(Signer::pubkey).as_ref())
+    fn candidate(&self, with: Option<&Key>) -> Candidate {
+        self.view.candidate(self.chain, with.map(Key::pubkey).as_ref())
     }
 
     fn adopted(&self, stored: &StoredTower) -> AdoptedTower {

@@ -80,6 +80,10 @@ impl Simulator {
 
 fn run(seed: u64, mut world: World) -> (Outcome, Vec<String>) {
     let panic = guarded(|| world.run());
+    // A node asks its signer only for what the vote store has allowed.
+    for refusal in world.hosts.iter().filter_map(|host| host.signer.status().last_refusal) {
+        world.oracle.violate("signer", refusal);
+    }
     let violation = panic.or_else(|| world.oracle.found.first().cloned());
     let log = world.log.take().unwrap_or_default();
     (Outcome { seed, trace: world.fingerprint(), violation, counts: std::mem::take(&mut world.counts) }, log)
@@ -91,4 +95,27 @@ pub(crate) fn guarded(run: impl FnOnce()) -> Option<Violation> {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_string()));
     Some(Violation { oracle: "no panic", what: text.unwrap_or_else(|| "a panic".into()) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs two histories of the same slots with the same signers, and returns whether the second has a violation.
+    fn reuses_slots(new_world: fn(u64, bool) -> World, seed: u64, shred_version: u16) -> Option<Violation> {
+        let (before, mut after) = (new_world(seed, false), new_world(seed + 100, false));
+        for (old, new) in before.hosts.iter().zip(&mut after.hosts) {
+            (new.signer, new.shred_version) = (old.signer.clone(), shred_version);
+        }
+        assert!(run(seed, before).0.violation.is_none());
+        run(seed, after).0.violation
+    }
+
+    #[test]
+    fn a_signer_signs_for_the_same_slots_again_only_after_a_hard_fork() {
+        for new_world in [World::under_alpenglow, World::new] {
+            assert!((0..8).all(|seed| reuses_slots(new_world, seed, 1).is_none()));
+            assert!((0..8).any(|seed| reuses_slots(new_world, seed, 0).is_some()));
+        }
+    }
 }

@@ -145,7 +145,7 @@ fn serve(setup: Setup) -> Result<std::convert::Infallible, Failure> {
 
 /// Runs the voting driver, which signs votes once the vote store has recorded them, until the process exits.
 pub fn run_driver(keyring: Arc<Keyring>, account: Account) {
-    let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(chain::vote_account()), shred_version: 0 };
+    let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(chain::vote_account()) };
     let mut driver = VotingDriver::new(SimIo { keyring, account, owed: None }, setup);
     loop {
         let FiberInput::Order(input) = fiber::next_input() else { continue };

@@ -36,6 +36,7 @@ pub const NOTIFY: &str = "notify";
 pub const FEATURES: &str = "features";
 pub const FEATURE_SETTINGS: &str = "feature_settings";
 pub const BLOCK_RULES: &str = "block_rules";
+pub const SIGNER: &str = "signer";
 pub const FALLBACK: &str = "fallback";
 
 impl Check {
@@ -53,6 +54,7 @@ impl Check {
             NOTIFY => "the next failure may go unreported",
             FEATURE_SETTINGS => "one machine stops when the feature gate activates",
             BLOCK_RULES => "the identity votes Skip for blocks that the cluster accepts",
+            SIGNER => "a machine votes and leads only as far as its signer signs",
             FEATURES => "both machines stop at the first feature gate that this version lacks",
             FALLBACK => "only a pair with a ready agave behind it survives both a lost machine and a fault of Tandem",
             _ => "it is part of the health verdict",

@@ -89,11 +89,15 @@ pub enum ProblemKind {
     BlockRuleWaived,
     /// The operator's directives in the vote store cannot be read, so no machine may claim the identity.
     DirectivesUnreadable,
+    /// The identity's key belongs to a signer service, to which the operator has yet to send it.
+    KeyNotLoaded,
+    /// A signer has recently refused a malformed or forbidden request.
+    SignerRefused,
 }
 
 impl ProblemKind {
     /// All kinds of problem, so that the metrics can export one series for each.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::PortUnreachable,
         Self::WrongAddress,
         Self::SmallSocketBuffers,
@@ -114,6 +118,8 @@ impl ProblemKind {
         Self::VotedBlocksMissing,
         Self::BlockRuleWaived,
         Self::DirectivesUnreadable,
+        Self::KeyNotLoaded,
+        Self::SignerRefused,
     ];
 
     /// Returns the name used in JSON and as a metric label.
@@ -139,6 +145,8 @@ impl ProblemKind {
             Self::FeatureUnsupported => "feature_unsupported",
             Self::VotedBlocksMissing => "voted_blocks_missing",
             Self::BlockRuleWaived => "block_rule_waived",
+            Self::KeyNotLoaded => "key_not_loaded",
+            Self::SignerRefused => "signer_refused",
         }
     }
 
@@ -147,8 +155,8 @@ impl ProblemKind {
         match self {
             Self::PortUnreachable | Self::WrongAddress | Self::StoreSlow => true,
             Self::VotesNotLanding | Self::LeaderSlotsLost => true,
-            Self::CannotCatchUp | Self::WrongShredVersion => true,
-            Self::NewerRelease | Self::FeatureUnsupported | Self::BlockRuleWaived => false,
+            Self::CannotCatchUp | Self::WrongShredVersion | Self::KeyNotLoaded => true,
+            Self::NewerRelease | Self::FeatureUnsupported | Self::BlockRuleWaived | Self::SignerRefused => false,
             Self::SmallSocketBuffers | Self::FailoverHeld | Self::PromotionBudgetSpent => false,
             Self::BlockEngineDisconnected | Self::BamDisconnected | Self::BuilderFeeTooHigh | Self::TipCrankFailed => {
                 false

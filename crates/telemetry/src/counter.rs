@@ -111,6 +111,7 @@ counters! {
     ShredsRepeated = "shreds_repeated",
     ShredsRetransmitted = "shreds_retransmitted",
     ShredsThroughTurbine = "shreds_through_turbine",
+    SignerRefusals = "signer_refusals",
     SnapshotsLeftToStandby = "snapshots_left_to_standby",
     SnapshotsNotWritten = "snapshots_not_written",
     SnapshotsWritten = "snapshots_written",

@@ -1,21 +1,22 @@
 //! Plans and builds the crank: the transaction that makes this leader the receiver of a block's Jito tips.
 
 use {
-    crate::TipPrograms,
+    crate::{TipConfig, TipPrograms},
+    serde::{Deserialize, Serialize},
     solana_instruction::{AccountMeta, Instruction},
     solana_sdk_ids::system_program,
     tandem_types::{Epoch, Pubkey},
 };
 
 /// The Jito block builder's fee account, and the percentage of a block's tips that it gets.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BuilderFee {
     pub account: Pubkey,
     pub percent: u64,
 }
 
 /// The tip receiver and block builder that Jito's tip payment program currently pays.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PaymentState {
     pub receiver: Pubkey,
     pub builder: BuilderFee,
@@ -40,10 +41,22 @@ impl PaymentState {
 pub struct Crank {
     programs: TipPrograms,
     vote_account: Pubkey,
+    epoch: Epoch,
     epoch_account: (Pubkey, u8),
     opens_epoch_account: bool,
     before: PaymentState,
     builder: BuilderFee,
+}
+
+/// A crank without its derived addresses, which the signer derives itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CrankOrder {
+    pub config: TipConfig,
+    pub vote_account: Pubkey,
+    epoch: Epoch,
+    pub opens_epoch_account: bool,
+    before: PaymentState,
+    pub builder: BuilderFee,
 }
 
 impl Crank {
@@ -59,7 +72,19 @@ impl Crank {
         let epoch_account = programs.epoch_account(&vote_account, epoch);
         // Anybody can send lamports to the address, so the owner decides whether the account is open.
         let opens_epoch_account = owner_of(&epoch_account.0) != Some(programs.config.distribution_program);
-        Self { programs: *programs, vote_account, epoch_account, opens_epoch_account, before, builder }
+        Self { programs: *programs, vote_account, epoch, epoch_account, opens_epoch_account, before, builder }
+    }
+
+    /// Describes this crank to the signer.
+    pub fn order(&self) -> CrankOrder {
+        let Self { programs, vote_account, epoch, opens_epoch_account, before, builder, .. } = *self;
+        CrankOrder { config: programs.config, vote_account, epoch, opens_epoch_account, before, builder }
+    }
+
+    /// Plans the described crank for `programs`, whatever settings the description has.
+    pub fn of_order(programs: &TipPrograms, order: &CrankOrder) -> Self {
+        let CrankOrder { vote_account, epoch, opens_epoch_account, before, builder, .. } = *order;
+        Self { opens_epoch_account, ..Self::plan(programs, vote_account, epoch, before, builder, |_| None) }
     }
 
     /// Returns the tip receiver and block builder that Jito's tip payment program has after this crank transaction.

@@ -5,12 +5,13 @@
 //!
 //! Layouts and instructions must match mainnet-beta's tip payment and tip distribution programs. Read `crank.rs` first.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod crank;
 mod programs;
 
 pub use {
-    crank::{BuilderFee, Crank, PaymentState},
+    crank::{BuilderFee, Crank, CrankOrder, PaymentState},
     programs::{TipConfig, TipPrograms},
 };

@@ -3,7 +3,7 @@
 use tandem_types::{Epoch, Pubkey};
 
 /// The operator's command-line settings for Jito's tip programs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TipConfig {
     pub payment_program: Pubkey,
     pub distribution_program: Pubkey,

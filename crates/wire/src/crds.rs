@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        NodeMessage, Reject,
+        NodeMessage, NodePayload, Reject,
         codec::{Reader, Writer},
         contact_info::ContactInfo,
         duplicate_shred::DuplicateShred,
@@ -99,7 +99,7 @@ impl CrdsValue {
     pub fn signed(data: CrdsData, sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
         let encoded = data.encode();
         let mut bytes = Vec::with_capacity(64 + encoded.len());
-        bytes.extend_from_slice(sign(&NodeMessage::new(&encoded)).as_ref());
+        bytes.extend_from_slice(sign(&NodeMessage::new(&encoded, NodePayload::CrdsData(encoded.clone()))).as_ref());
         bytes.extend_from_slice(&encoded);
         let hash = hash_of(&bytes);
         Self { bytes, data, hash }
@@ -259,7 +259,7 @@ impl CrdsData {
         Ok(data)
     }
 
-    fn read(input: &mut Reader) -> Result<Self, Reject> {
+    pub(crate) fn read(input: &mut Reader) -> Result<Self, Reject> {
         let tag = input.u32()?;
         let data = match tag {
             0 | 3 | 4 | 6 | 7 | 8 => return Err(Reject::Deprecated("gossip record")),

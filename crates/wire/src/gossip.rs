@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        NodeMessage, Reject,
+        NodeMessage, NodePayload, Reject,
         bloom::CrdsFilter,
         codec::{Reader, Writer},
         crds::{CrdsData, CrdsValue, WALLCLOCK_MAX},
@@ -89,8 +89,9 @@ impl PruneData {
         wallclock: UnixMillis,
         sign: impl FnOnce(&NodeMessage<'_>) -> Signature,
     ) -> Self {
+        let payload = NodePayload::Prune { pubkey, prunes: prunes.clone(), destination, wallclock: wallclock.0 };
         let mut data = Self { pubkey, prunes, signature: Signature::default(), destination, wallclock };
-        data.signature = sign(&NodeMessage::new(&data.signable(true)));
+        data.signature = sign(&NodeMessage::new(&data.signable(true), payload));
         data
     }
 
@@ -101,7 +102,7 @@ impl PruneData {
             .any(|prefixed| verify_signature(&self.signature, &self.pubkey, &self.signable(prefixed)))
     }
 
-    fn signable(&self, prefixed: bool) -> Vec<u8> {
+    pub(crate) fn signable(&self, prefixed: bool) -> Vec<u8> {
         let mut out = Writer::with_capacity(512);
         if prefixed {
             out.count(PRUNE_DOMAIN.len()).bytes(PRUNE_DOMAIN);

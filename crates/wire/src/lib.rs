@@ -4,6 +4,7 @@
 //! and `gossip.rs`.
 //!
 //! It must match agave 4.4.0's solana-gossip, solana-net-utils, serve_repair.rs and consensus/tower_storage.rs.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod bloom;
@@ -24,4 +25,7 @@ mod tests;
 pub mod tower_file;
 pub mod vote_tx;
 
-pub use {node_message::NodeMessage, reject::Reject};
+pub use {
+    node_message::{NodeMessage, NodePayload},
+    reject::Reject,
+};

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        NodeMessage, Reject,
+        NodeMessage, NodePayload, Reject,
         codec::{Reader, Writer},
     },
     sha2::{Digest, Sha256},
@@ -43,7 +43,7 @@ impl Ping {
     /// Creates a ping and signs its token, which is `drawn` padded with zeros as in agave 4.4.0's `PingCache`.
     pub fn signed(from: Pubkey, drawn: [u8; 8], sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
         let token = token_of(drawn);
-        Self { from, token, signature: sign(&NodeMessage::new(&token)) }
+        Self { from, token, signature: sign(&NodeMessage::new(&token, NodePayload::Ping { drawn })) }
     }
 
     /// Returns whether the ping's sender has signed its token.
@@ -64,7 +64,7 @@ impl Pong {
     /// Creates the signed pong for `ping`.
     pub fn answering(ping: &Ping, from: Pubkey, sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
         let hash = pong_hash(&ping.token);
-        Self { from, hash, signature: sign(&NodeMessage::new(hash.as_ref())) }
+        Self { from, hash, signature: sign(&NodeMessage::new(hash.as_ref(), NodePayload::Pong { token: ping.token })) }
     }
 
     /// Returns whether the pong's sender has signed its hash.

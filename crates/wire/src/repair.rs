@@ -6,7 +6,7 @@ pub use block_id::BlockIdResponse;
 
 use {
     crate::{
-        NodeMessage, Reject,
+        NodeMessage, NodePayload, Reject,
         codec::{Reader, Writer},
         ping::{Ping, Pong},
     },
@@ -67,8 +67,13 @@ pub enum AncestorHashesResponse {
 impl RepairRequest {
     /// Creates a request and signs it with `sign`.
     pub fn ask(header: RequestHeader, kind: RequestKind, sign: impl FnOnce(&NodeMessage<'_>) -> Signature) -> Self {
-        let signature = sign(&NodeMessage::new(&signable(&header, &kind)));
+        let signature = sign(&NodeMessage::new(&signable(&header, &kind), Self::payload(&header, &kind)));
         Self::Ask { header, kind, signature }
+    }
+
+    /// Describes a request to the signer.
+    pub fn payload(header: &RequestHeader, kind: &RequestKind) -> NodePayload {
+        NodePayload::RepairRequest(signable(header, kind))
     }
 
     /// Returns the identity that claims to have sent this message.

@@ -142,7 +142,8 @@ impl SavedTower {
         out.0
     }
 
-    fn decode_data(data: &[u8], current: bool) -> Result<Self, Reject> {
+    /// Parses the signed part of a tower file, in the current version or in that from before agave 1.14.
+    pub fn decode_data(data: &[u8], current: bool) -> Result<Self, Reject> {
         let mut input = Reader::new(data, "tower");
         let (node_pubkey, threshold_depth) = (input.pubkey()?, input.u64()?);
         let threshold_size = f64::from_le_bytes(input.array()?);

@@ -7,8 +7,9 @@ use crate::sources::Source;
 const MADE_ONCE: [&str; 5] =
     ["RecordedTowerVote", "RecordedVotes", "LeaderSlotClaim", "SignedTowerVote", "SignedVotes"];
 
-/// The source paths that may create signatures. Only `crates/identity` has the node's keys; the rest use dummy keys.
-const SIGNERS: [&str; 7] = [
+/// The source paths that may create signatures. Only `crates/signer` has the node's keys; the rest use dummy keys.
+const SIGNERS: [&str; 8] = [
+    "crates/signer/src/",
     "crates/identity/src/",
     "crates/admin/src/store_inspector/rehearse.rs",
     "crates/conformance/src/",
@@ -49,7 +50,12 @@ fn makes(line: &str, literal: &str) -> bool {
 pub fn signatures(sources: &[Source]) -> Vec<String> {
     let elsewhere = sources.iter().filter(|source| !SIGNERS.iter().any(|place| source.path.starts_with(place)));
     let calls = elsewhere.flat_map(|source| {
-        source.shipped().filter(|(_, line)| line.contains("sign_message(")).map(move |(number, _)| (source, number))
+        source
+            .shipped()
+            .filter(|(_, line)| {
+                ["sign_message(", "sign_payload", "Request::Sign("].iter().any(|call| line.contains(call))
+            })
+            .map(move |(number, _)| (source, number))
     });
     calls
         .map(|(source, number)| {
@@ -59,6 +65,16 @@ pub fn signatures(sources: &[Source]) -> Vec<String> {
             )
         })
         .collect()
+}
+
+/// Reports each library that has no `unsafe` code, but does not forbid it.
+pub fn unsafe_code(sources: &[Source]) -> Vec<String> {
+    let is_settled = |folder: &str| {
+        let marks = ["#![forbid(unsafe_code)]", "// SAFETY:"];
+        sources.iter().any(|it| it.path.starts_with(folder) && marks.iter().any(|mark| it.text.contains(mark)))
+    };
+    let open = sources.iter().filter(|it| it.path.strip_suffix("lib.rs").is_some_and(|folder| !is_settled(folder)));
+    open.map(|source| format!("{} needs #![forbid(unsafe_code)]", source.path)).collect()
 }
 
 /// Reports calls of `with_blank_votes` outside the simulator. Such a node would look healthy but send unsigned votes.
@@ -97,6 +113,12 @@ mod tests {
         let call = "    Keyring::with_blank_votes(key)";
         let found = blank_votes(&sources::made(&[("crates/sim/src/node.rs", call), ("crates/node/src/a.rs", call)]));
         assert!(found.len() == 1 && found[0].starts_with("crates/node/"), "{found:?}");
+    }
+
+    #[test]
+    fn a_library_without_unsafe_code_must_forbid_it() {
+        let files = [("a/src/lib.rs", ""), ("a/src/b.rs", "// SAFETY: none"), ("c/src/lib.rs", "")];
+        assert_eq!(unsafe_code(&sources::made(&files)), ["c/src/lib.rs needs #![forbid(unsafe_code)]"]);
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub fn run(args: &Args) -> Result<()> {
         ("circles of links", link_cycles::check(&root)?),
         ("proofs made in one place", sites::construction(&sources)),
         ("blank votes", sites::blank_votes(&sources)),
+        ("unsafe code", sites::unsafe_code(&sources)),
         ("signatures", sites::signatures(&sources)),
         ("module style", modules::check(&sources)),
         ("sizes", ratchet::check(&sources, &ratchet::load(&root)?)),

@@ -6,8 +6,8 @@ use {
     std::path::Path,
     tandem_audit::{Auditor, Input, Verdict},
     tandem_env::exit::Failure,
-    tandem_identity::read_existing_keypair,
-    tandem_types::{Pubkey, Signer},
+    tandem_identity::read_address,
+    tandem_types::Pubkey,
 };
 
 /// Audits the input files. Fails on a conflict, on unreadable records, or if there is nothing to check.
@@ -82,6 +82,6 @@ fn print(inputs: &[Input], verdict: &Verdict) {
 fn identity_of(text: &str) -> Result<Pubkey, Failure> {
     match text.parse() {
         Ok(identity) => Ok(identity),
-        Err(_) => read_existing_keypair(Path::new(text)).map(|keypair| keypair.pubkey()),
+        Err(_) => read_address(Path::new(text)),
     }
 }

@@ -2,7 +2,7 @@
 
 use {
     super::keypair_from, crate::args::AuthorizedVoterCommand, serde_json::json, std::path::Path,
-    tandem_admin::client::AdminClient, tandem_env::exit::Failure, tandem_status::NodeStatus, tandem_types::Signer,
+    tandem_admin::client::AdminClient, tandem_env::exit::Failure, tandem_status::NodeStatus,
 };
 
 /// Adds one authorized voter, or removes all, through the admin socket.
@@ -11,7 +11,7 @@ pub fn authorized_voter(ledger: &Path, command: &AuthorizedVoterCommand) -> Resu
         AuthorizedVoterCommand::Add { keypair } => {
             let keypair = keypair_from(keypair.as_ref())?;
             println!("Adding authorized voter: {}", keypair.pubkey());
-            AdminClient::connect(ledger)?.call_with_key("addAuthorizedVoterFromBytes", &keypair, &[])
+            AdminClient::connect(ledger)?.call_with_key_file("addAuthorizedVoterFromBytes", &keypair, &[])
         }
         AuthorizedVoterCommand::RemoveAll => {
             let mut client = AdminClient::connect(ledger)?;

@@ -9,6 +9,7 @@ mod files;
 mod machine;
 mod memory;
 mod running;
+mod signer;
 mod starting;
 mod vote_store;
 
@@ -86,6 +87,7 @@ pub fn examine(ledger: &Path, args: &DoctorArgs) -> Result<Vec<Finding>, Failure
     }
     disks::inspect(&target, node.as_ref().map_or(&[], |node| &node.status.disks), &mut findings);
     findings.extend(memory::inspect(&target));
+    findings.push(signer::inspect());
     let mut keys = files::inspect(&target, &mut findings);
     // These keys exist only in the validator, so their BLS keys cannot be compared here. Its own verdict does that.
     keys.has_unread_key |= !unsaved_voters.is_empty();

@@ -18,8 +18,8 @@ use {
     tandem_env::exit::{Failure, Status},
     tandem_etcd::{EtcdKv, EtcdOptions},
     tandem_genesis::Genesis,
-    tandem_identity::read_existing_keypair,
-    tandem_types::{Pubkey, Signer, UnixMillis},
+    tandem_identity::read_address,
+    tandem_types::{Pubkey, UnixMillis},
     time::UtcDateTime,
 };
 
@@ -95,7 +95,7 @@ fn source(ledger: &Path, target: &FailoverTarget) -> Result<Source, Failure> {
 fn address_of(text: &str) -> Result<Pubkey, Failure> {
     match text.parse() {
         Ok(address) => Ok(address),
-        Err(_) => Ok(read_existing_keypair(Path::new(text))?.pubkey()),
+        Err(_) => read_address(Path::new(text)),
     }
 }
 

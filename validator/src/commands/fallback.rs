@@ -21,7 +21,7 @@ use {
     tandem_fallback::{Service, Settings},
     tandem_identity::read_existing_keypair,
     tandem_telemetry::logging,
-    tandem_types::{Keypair, Signer},
+    tandem_types::Signer,
 };
 
 /// Runs the service until it is killed, or one of the commands that direct it.
@@ -39,7 +39,7 @@ pub fn fallback(ledger: &Path, args: &FallbackArgs) -> Result<(), Failure> {
 
 fn serve(ledger: &Path, args: &FallbackArgs) -> Result<(), Failure> {
     require_etcd(&args.target)?;
-    let keypair = staked_keypair(&args.target)?;
+    let keypair = read_existing_keypair(staked_key_path(&args.target)?)?;
     let (identity, host) = (keypair.pubkey(), machine_name());
     let missing = || Failure::usage("no --vote-account is given").remedy("give the pair's vote account");
     let vote_account = address("--vote-account", args.target.vote_account.as_deref().ok_or_else(missing)?)?;
@@ -86,9 +86,9 @@ fn require_etcd(target: &FallbackTarget) -> Result<(), Failure> {
     })
 }
 
-fn staked_keypair(target: &FallbackTarget) -> Result<Keypair, Failure> {
+fn staked_key_path(target: &FallbackTarget) -> Result<&Path, Failure> {
     let missing = || Failure::usage("no --identity is given").remedy("give the keypair file of the staked identity");
-    read_existing_keypair(Path::new(target.identity.as_deref().ok_or_else(missing)?))
+    Ok(Path::new(target.identity.as_deref().ok_or_else(missing)?))
 }
 
 /// The service's folder in agave's ledger folder, for its lock and its record of sent notifications.

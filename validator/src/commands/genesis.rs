@@ -155,7 +155,7 @@ enum Key {
 impl KeyFiles {
     fn open(&mut self, name: &str) -> Result<Key, Failure> {
         let path = Path::new(name);
-        if path.exists() {
+        if tandem_identity::KeyFile::exists(path) {
             return read_existing_keypair(path).map(|keypair| Key::Pair(Box::new(keypair)));
         }
         if let Ok(address) = name.parse() {

@@ -15,15 +15,14 @@ use {
     },
     tandem_env::exit::Failure,
     tandem_etcd::EtcdOptions,
-    tandem_identity::read_existing_keypair,
-    tandem_types::{Keypair, Signer},
+    tandem_identity::KeyFile,
 };
 
 /// The differences between a running validator and its configuration file, with the new values to apply.
 pub struct Comparison {
     pub changes: ConfigChanges,
     endpoints: Option<Vec<String>>,
-    new_voters: Vec<Keypair>,
+    new_voters: Vec<KeyFile>,
     features: Option<Vec<String>>,
 }
 
@@ -36,7 +35,7 @@ pub fn reload(ledger: &Path, only_checks: bool, format: OutputFormat) -> Result<
         endpoints.map_or(Ok(()), |endpoints| client.call("tandemSetEtcdEndpoints", json!([endpoints])))?;
         new_voters
             .iter()
-            .try_for_each(|voter| client.call_with_key::<()>("addAuthorizedVoterFromBytes", voter, &[]))?;
+            .try_for_each(|voter| client.call_with_key_file::<()>("addAuthorizedVoterFromBytes", voter, &[]))?;
     }
     if format.json() {
         println!("{}", json!(changes));
@@ -88,13 +87,13 @@ pub fn compare(client: &mut AdminClient) -> Result<Comparison, Failure> {
 }
 
 /// Returns the configured voters that are not loaded, and the loaded ones that are not configured.
-fn compare_voters(run: &RunArgs, loaded: &[String]) -> Result<(Vec<Keypair>, Vec<String>), Failure> {
+fn compare_voters(run: &RunArgs, loaded: &[String]) -> Result<(Vec<KeyFile>, Vec<String>), Failure> {
     let files = || run.identity.iter().chain(&run.authorized_voter);
     // A key from a pipe cannot be read again.
     if files().any(|file| tandem_identity::is_stream(file)) {
         return Ok(Default::default());
     }
-    let mut keys = files().map(|file| read_existing_keypair(file)).collect::<Result<Vec<_>, _>>()?;
+    let mut keys = files().map(|file| KeyFile::read(file)).collect::<Result<Vec<_>, _>>()?;
     let configured: Vec<String> = keys.iter().map(|key| key.pubkey().to_string()).collect();
     let mut known = loaded.iter().cloned().chain(configured.first().cloned()).collect::<BTreeSet<_>>();
     keys.retain(|key| known.insert(key.pubkey().to_string()));

@@ -15,9 +15,9 @@ use {
         rpc_client::{RpcClient, RpcError},
     },
     tandem_env::exit::{Failure, Status},
-    tandem_identity::read_existing_keypair,
+    tandem_identity::read_address,
     tandem_status::NodeStatus,
-    tandem_types::{Pubkey, Signer, Slot},
+    tandem_types::{Pubkey, Slot},
 };
 
 /// Blocks until a restart window begins. Fails on a timeout, on the validator's exit, or if none is scheduled.
@@ -91,7 +91,7 @@ impl<'a> Watch<'a> {
         let identity = match &args.identity {
             Some(text) => match text.parse::<Pubkey>() {
                 Ok(address) => address.to_string(),
-                Err(_) => read_existing_keypair(Path::new(text))?.pubkey().to_string(),
+                Err(_) => read_address(Path::new(text))?.to_string(),
             },
             None => {
                 let own: Value = rpc.call("getIdentity", json!([])).map_err(Failure::failed)?;

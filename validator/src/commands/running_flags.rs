@@ -10,9 +10,8 @@ use {
     std::{ffi::OsString, fs, os::unix::ffi::OsStringExt, path::PathBuf},
     tandem_admin::client::AdminClient,
     tandem_env::exit::Failure,
-    tandem_identity::read_existing_keypair,
+    tandem_identity::read_address,
     tandem_status::NodeStatus,
-    tandem_types::Signer,
 };
 
 /// Finds the keypair file of the staked identity among the running validator's flags.
@@ -22,10 +21,10 @@ pub fn keypair_of_pair(client: &mut AdminClient) -> Option<PathBuf> {
     // Reading a named pipe would wait for ever.
     let mut files = run.authorized_voter.iter().chain(&run.identity).filter(|file| !tandem_identity::is_stream(file));
     let is_it = |file: &&PathBuf| {
-        let address = read_existing_keypair(file).map(|key| key.pubkey().to_string()).ok();
+        let address = read_address(file).map(|key| key.to_string()).ok();
         address.is_some() && address == status.pair_identity
     };
-    files.find(is_it)?.canonicalize().ok()
+    std::path::absolute(files.find(is_it)?).ok()
 }
 
 /// Returns the flags of the validator `pid`, and changes to its working folder so that relative paths resolve.

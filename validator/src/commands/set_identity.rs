@@ -8,7 +8,6 @@ use {
     tandem_admin::client::AdminClient,
     tandem_env::exit::Failure,
     tandem_status::{HandoverReport, NodeStatus},
-    tandem_types::Signer,
 };
 
 /// Sends the keypair to the validator, waits for the switch, and prints its timings.
@@ -28,7 +27,7 @@ pub fn set_identity(ledger: &Path, args: &SetIdentityArgs) -> Result<(), Failure
     }
     let method = if account.is_some() { "tandemSetIdentityAndVoteAccount" } else { "tandemSetIdentity" };
     let params = Vec::from_iter(params.iter().map(ToString::to_string)).join(",");
-    let report: HandoverReport = client.call_with_key(method, &keypair, &[&params])?;
+    let report: HandoverReport = client.call_with_key_file(method, &keypair, &[&params])?;
     if let Some(warning) = &report.warning {
         eprintln!("warning: {warning}");
     }

@@ -10,10 +10,10 @@ use {
     tandem_etcd::EtcdKv,
     tandem_fence::{client::Limits, kv::Kv},
     tandem_genesis::{GENESIS_FILE, Genesis},
-    tandem_identity::read_existing_keypair,
+    tandem_identity::{KeyFile, read_address},
     tandem_node::config::{Config, TowerStorage},
     tandem_tower_storage::{FileKv, FileKvReader, StoreError, SystemRetryClock, VoteStore, VoteStoreConfig},
-    tandem_types::{Hash, Pubkey, Signer},
+    tandem_types::{Hash, Pubkey},
 };
 
 /// The location of a vote history: a vote store, a genesis hash and an identity.
@@ -92,11 +92,11 @@ pub fn address(flag: &str, text: &str) -> Result<Pubkey, Failure> {
     if let Ok(address) = text.parse() {
         return Ok(address);
     }
-    if !Path::new(text).exists() {
+    if !KeyFile::exists(Path::new(text)) {
         return Err(Failure::usage(format!("{flag} {text}: neither an address nor a keypair file"))
             .remedy("give an address in base58, or the path of a keypair file"));
     }
-    Ok(read_existing_keypair(Path::new(text))?.pubkey())
+    read_address(Path::new(text))
 }
 
 /// Parses the `given` genesis hash, or else reads it from the genesis in `ledger`.

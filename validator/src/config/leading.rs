@@ -6,6 +6,7 @@ use {
     tandem_admin::leading::{SHRED_RECEIVERS_MAX, read_stake_overrides, receiver_names, resolve_receiver},
     tandem_env::exit::Failure,
     tandem_node::config::{EngineChoice, LeaderConfig, TipConfig},
+    tandem_signer::TipRule,
 };
 
 /// Parses the block production flags. A bad value only gives a warning if earlier Tandem versions ignored that flag.
@@ -67,6 +68,15 @@ fn engine(args: &LeadingArgs) -> Result<Option<EngineChoice>, Failure> {
             .remedy("write it as https://HOST or http://HOST:PORT")
     })?;
     Ok(Some(EngineChoice { url, chooses_region: !args.disable_block_engine_autoconfig }))
+}
+
+/// Returns the tip cranks that these flags call for, for any vote account.
+pub fn tip_rule(args: &LeadingArgs) -> Option<TipRule> {
+    Some(TipRule {
+        config: tips(args).ok()?,
+        vote_account: None,
+        builder_percent_max: args.block_builder_max_commission,
+    })
 }
 
 /// Returns the Jito tip settings if all four tip flags are given, or else the names of the missing flags.

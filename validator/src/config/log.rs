@@ -6,7 +6,6 @@ use {
     tandem_genesis::Genesis,
     tandem_node::config::Config,
     tandem_telemetry::logging,
-    tandem_types::Signer,
 };
 
 /// Starts the log and writes the warnings about the configuration.

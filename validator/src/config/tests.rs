@@ -6,6 +6,7 @@ use {
     clap::Parser,
     std::{net::SocketAddr, path::PathBuf},
     tandem_node::config::{IndexKind, OwnerFilter, PortRange, TowerStorage},
+    tandem_types::Signer,
     tempfile::TempDir,
 };
 

@@ -20,6 +20,7 @@ mod partition;
 mod ports;
 mod power_cuts;
 mod reads;
+mod signer;
 mod stranded;
 mod stream;
 mod tips;

@@ -10,6 +10,7 @@ mod refusals;
 mod restart;
 mod seal;
 mod shadow;
+mod signer;
 mod slow_url;
 mod spare;
 mod store_loss;

@@ -9,8 +9,8 @@ use {
     tandem_status::{
         NodeStatus, PairLink,
         check::{
-            BLOCK_RULES, CERTIFICATES, Check, DISKS, FEATURE_SETTINGS, FEATURES, LINK, Level, NOTIFY, VOTER_KEY, bad,
-            fine, unknown, warn,
+            BLOCK_RULES, CERTIFICATES, Check, DISKS, FEATURE_SETTINGS, FEATURES, LINK, Level, NOTIFY, SIGNER,
+            VOTER_KEY, bad, fine, unknown, warn,
         },
         disks::DiskUsage,
         health::{Delivery, check_certificates},
@@ -51,7 +51,8 @@ pub(super) fn checks(seen: &Observation<'_>, link_missing_for: Duration) -> Vec<
         (DISKS, Some(check_disks(host, &node.disks))),
         (NOTIFY, check_deliveries(host, &seen.deliveries)),
         (FEATURES, check_features(host, &node.problems)),
-        (BLOCK_RULES, check_block_rules(host, &node.problems)),
+        (BLOCK_RULES, check_problems(host, &node.problems, &[ProblemKind::BlockRuleWaived])),
+        (SIGNER, check_problems(host, &node.problems, &[ProblemKind::KeyNotLoaded, ProblemKind::SignerRefused])),
     ];
     all.into_iter().filter_map(|(name, check)| Some(Check { name: name.to_owned(), ..check? })).collect()
 }
@@ -158,8 +159,8 @@ fn check_features(host: &str, problems: &[Problem]) -> Option<Check> {
     unsupported.or_else(|| find(ProblemKind::NewerRelease).map(|(text, remedy)| warn(text, remedy)))
 }
 
-fn check_block_rules(host: &str, problems: &[Problem]) -> Option<Check> {
-    let problem = Problem::find(problems, &[ProblemKind::BlockRuleWaived])?;
+fn check_problems(host: &str, problems: &[Problem], kinds: &[ProblemKind]) -> Option<Check> {
+    let problem = Problem::find(problems, kinds)?;
     Some(bad(format!("{host}: {}", problem.what), &problem.remedy))
 }
 

@@ -11,7 +11,7 @@ use {
 const PAIR_ON_MACHINE: [&str; 3] = ["pair check", "pair rehearse", "pair validate"];
 
 /// The subcommands that do not act on this machine's validator, and so ignore its installed configuration file.
-const STANDALONE: [&str; 13] = [
+const STANDALONE: [&str; 14] = [
     "audit",
     "certs",
     "completions",
@@ -24,6 +24,7 @@ const STANDALONE: [&str; 13] = [
     "monitoring",
     "pair",
     "shadow",
+    "signer",
     "test-validator",
 ];
 

@@ -102,14 +102,19 @@ impl Machine {
         let is_key = |setting: &&Setting| ["identity", "authorized-voter", "vote-account"].contains(&&*setting.name);
         let keys = settings.iter().filter(is_key).flat_map(Setting::values).map(PathBuf::from);
         let neighbors = keys.chain(settings.iter().map(|setting| setting.file.clone()));
-        neighbors.filter_map(|neighbor| Some(neighbor.parent()?.join(name))).find(|path| path.is_file())
+        let is_key_file = |path: &PathBuf| tandem_identity::KeyFile::exists(path) && (path.is_file() || !path.exists());
+        neighbors.filter_map(|neighbor| Some(neighbor.parent()?.join(name))).find(is_key_file)
     }
 }
 
 /// Joins `path` to the first of `folders` in which it exists, or else to the first folder.
 fn first_existing(folders: &[Option<PathBuf>], path: &str) -> Option<String> {
     let paths: Vec<PathBuf> = folders.iter().flatten().map(|folder| folder.join(path)).collect();
-    paths.iter().find(|path| path.exists()).or(paths.first()).map(|path| path.to_string_lossy().into_owned())
+    paths
+        .iter()
+        .find(|path| tandem_identity::KeyFile::exists(path))
+        .or(paths.first())
+        .map(|path| path.to_string_lossy().into_owned())
 }
 
 /// Returns whether a flag's value may name a file or a folder.

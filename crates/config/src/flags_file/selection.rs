@@ -18,7 +18,7 @@ use {
         io::Read,
         path::{Path, PathBuf},
     },
-    tandem_types::{Pubkey, Signer},
+    tandem_types::Pubkey,
 };
 
 /// The settings that only apply to starting the validator: files that it writes, and one-time startup actions.
@@ -151,8 +151,8 @@ fn mentions(file: &str, address: &Pubkey) -> bool {
 
 /// Parses an address, or reads it from a key file. It skips stdin and pipes, whose content the command still needs.
 fn address_of(text: &str) -> Option<Pubkey> {
-    let file = Some(Path::new(text)).filter(|path| text != "-" && path.is_file());
-    text.parse().ok().or_else(|| Some(tandem_identity::read_keypair_file(file?).ok()?.pubkey()))
+    let file = Some(Path::new(text)).filter(|path| !tandem_identity::is_stream(path));
+    text.parse().ok().or_else(|| tandem_identity::read_address(file?).ok())
 }
 
 /// Returns the hash that `expected-genesis-hash` or `cluster` gives, as a `genesis-hash` setting.

@@ -5,13 +5,13 @@ use {
     crate::{background_request::BackgroundRequest, inputs::StoreCommand, voter::VoterInput},
     tandem_env::exit::Failure,
     tandem_fence::tower::{StoredTower, decision::Tower},
-    tandem_identity::Permit,
+    tandem_identity::{Key, Permit},
     tandem_monitor::chain::Candidate,
     tandem_role::{
         ExitStatus,
         event::{HandoverReport, RequestId, RoleRefusal, Transition},
     },
-    tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::AdoptedTower,
 };
 
@@ -21,7 +21,7 @@ pub trait RoleIo {
     /// Returns the slot of this node's tip, the block on which the next block would be built.
     fn tip(&self) -> Slot;
     /// Returns whether this node could vote for its vote account, assuming that it also had the keypair `with`.
-    fn candidate(&self, with: Option<&Keypair>) -> Candidate;
+    fn candidate(&self, with: Option<&Key>) -> Candidate;
     /// Converts a stored tower into the voter's type.
     fn adopted(&self, stored: &StoredTower) -> AdoptedTower;
     /// Returns the on-chain tower in the voter's and the vote store's types, or why it cannot be used.

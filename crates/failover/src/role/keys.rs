@@ -6,7 +6,7 @@ use {
     crate::inputs::StoreCommand,
     tandem_env::exit::Failure,
     tandem_role::event::{NodeIdentity, RefusalKind, RequestId},
-    tandem_types::{Pubkey, Signer},
+    tandem_types::Pubkey,
 };
 
 impl RoleDriver {

@@ -8,14 +8,13 @@ use {
         error::RecordError,
         proofs::{RecordedTowerVote, RecordedVotes},
     },
-    tandem_identity::{HashedVotes, SigningResult},
+    tandem_identity::SigningResult,
     tandem_role::event::Event as RoleEvent,
     tandem_types::{MonoTime, Slot},
 };
 
 /// The results of one successful vote store write, which apply to all Alpenglow votes that were batched into it.
 pub(super) struct CompletedWrite {
-    pub hashed: HashedVotes,
     /// The highest slot in the vote history after the write.
     pub newest_vote: Option<Slot>,
     /// The time at which the vote store's result arrived.
@@ -39,7 +38,7 @@ impl<P: VotingIo> VotingDriver<P> {
             }
         };
         let newest = proof.votes().iter().map(|vote| vote.slot()).max();
-        let unsigned = self.sign_and_send(&proof, newest, &write.hashed)?;
+        let unsigned = self.sign_and_send(&proof, newest)?;
         if unsigned.is_none() {
             self.note_latency(VoteTiming { frozen_at: order.frozen_at, queued_at }, write.at);
         }
@@ -55,18 +54,13 @@ impl<P: VotingIo> VotingDriver<P> {
     }
 
     /// Signs and sends recorded Alpenglow votes. Returns a reason only if the vote in slot `newest` cannot be signed.
-    fn sign_and_send(
-        &mut self,
-        proof: &RecordedVotes,
-        newest: Option<Slot>,
-        hashed: &HashedVotes,
-    ) -> Result<Option<String>, Failure> {
+    fn sign_and_send(&mut self, proof: &RecordedVotes, newest: Option<Slot>) -> Result<Option<String>, Failure> {
         let (Some(permit), Some(vote_account)) = (&self.permit, self.vote_account) else {
             return Ok(Some(NOT_OWNER.to_owned()));
         };
         let io = &mut self.io;
         let voter_of = |slot| io.vote_signer(&vote_account, slot);
-        let unsigned = match self.keys.sign_votes(proof, permit, voter_of, hashed) {
+        let unsigned = match self.keys.sign_votes(proof, permit, voter_of) {
             Ok(SigningResult { signed, unsigned }) => {
                 if !signed.is_empty() {
                     self.io.send_votes(&signed)?;

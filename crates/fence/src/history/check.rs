@@ -36,7 +36,7 @@ pub(super) fn admissible(history: &HistoryWindows, cast: &ProposedVote) -> Resul
     if slot <= history.closed && !votes_in.contains(&new) {
         return Err(VoteViolation::Closed { slot, closed: history.closed });
     }
-    if !check_conflicts(votes_in, new)? {
+    if !check_safety(votes_in, new)? {
         return Ok(false);
     }
     let notarized = votes_in.iter().any(|vote| matches!(vote, Notarize { .. }));
@@ -46,10 +46,7 @@ pub(super) fn admissible(history: &HistoryWindows, cast: &ProposedVote) -> Resul
         Finalize { .. } | SkipFallback { .. } if notarized => Ok(true),
         Finalize { .. } | SkipFallback { .. } => Err(VoteViolation::First(new)),
         NotarizeFallback { .. } if !notarized && !skipped => Err(VoteViolation::First(new)),
-        NotarizeFallback { .. } => {
-            let fallbacks = votes_in.iter().filter(|vote| matches!(vote, NotarizeFallback { .. })).count();
-            if fallbacks < FALLBACKS_MAX { Ok(true) } else { Err(VoteViolation::Fallbacks(slot)) }
-        }
+        NotarizeFallback { .. } => Ok(true),
         // Certificates determine the parent of a window's first block, and slot 1 builds on the genesis.
         Notarize { .. } if slot.is_multiple_of(NUM_CONSECUTIVE_LEADER_SLOTS) || slot == 1 => Ok(true),
         Notarize { .. } => {
@@ -59,6 +56,14 @@ pub(super) fn admissible(history: &HistoryWindows, cast: &ProposedVote) -> Resul
             if is_own { Ok(true) } else { Err(VoteViolation::Parent(slot)) }
         }
     }
+}
+
+/// Checks the rules that hold for any subset of a slot's votes, in any order. Returns false if `new` is among them.
+pub fn check_safety(votes_in: &[Vote], new: Vote) -> Result<bool, VoteViolation> {
+    let is_new = check_conflicts(votes_in, new)?;
+    let fallbacks = votes_in.iter().filter(|vote| matches!(vote, NotarizeFallback { .. })).count();
+    let fits = fallbacks < FALLBACKS_MAX || !is_new || !matches!(new, NotarizeFallback { .. });
+    if fits { Ok(is_new) } else { Err(VoteViolation::Fallbacks(new.slot())) }
 }
 
 /// Returns whether `new` is not yet among its slot's votes. Fails if it contradicts one of them.

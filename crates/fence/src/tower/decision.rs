@@ -1,8 +1,11 @@
 //! Defines a Tower vote as the vote store receives it. The voting crate has a separate type, which callers convert.
 
-use tandem_types::{Hash, Pubkey, Slot, UnixTimestamp};
+use {
+    serde::{Deserialize, Serialize},
+    tandem_types::{Hash, Pubkey, Slot, UnixTimestamp},
+};
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TowerVoteKind {
     Vote,
     /// A repeat of the last vote with a newer blockhash.
@@ -10,7 +13,7 @@ pub enum TowerVoteKind {
 }
 
 /// A Tower BFT vote stack: slots with their confirmation counts, oldest first, and the root.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Tower {
     pub votes: Vec<(Slot, u32)>,
     pub root: Option<Slot>,
@@ -23,7 +26,7 @@ impl Tower {
     }
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TowerVoteDecision {
     pub identity: Pubkey,
     pub vote_account: Pubkey,

@@ -60,6 +60,7 @@ fn start() -> (AdminServer, TempDir) {
         flags: Default::default(),
         status,
         voters: keyring.authorized_voters(),
+        signers: tandem_identity::Signers::in_process(),
         set_features: Box::new(|_, _| Ok(())),
         set_log_filter: Box::new(|_| Ok(())),
         change_setting: Box::new(|_| Ok(())),
@@ -92,4 +93,5 @@ fn seeds() -> Vec<Vec<u8>> {
 
 /// Fuzz inputs that contain one of these strings are skipped, because these admin methods would open files or resolve
 /// host names. `\u00` is listed because JSON escapes could spell the same method names.
-const SKIPPED: [&str; 5] = ["\"setIdentity\"", "\"addAuthorizedVoter\"", "Overrides", "ReceiverAddress", "\\u00"];
+const SKIPPED: [&str; 6] =
+    ["\"/", "\"setIdentity\"", "\"addAuthorizedVoter\"", "Overrides", "ReceiverAddress", "\\u00"];

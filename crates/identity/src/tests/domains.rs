@@ -41,6 +41,7 @@ fn signed_bytes(chosen: Pubkey) -> Vec<(&'static str, Vec<u8>)> {
         ("vote file", tower_of(identity).signable_bytes()),
     ];
     let mut keep = |kind, message: &NodeMessage<'_>| {
+        assert_eq!(message.payload().signed_bytes(), Ok(message.to_vec()), "the signer derives a {kind}");
         all.push((kind, message.to_vec()));
         Signature::default()
     };

@@ -42,7 +42,7 @@ use {
         event::{Event, RoleState},
         machine::Machine,
     },
-    tandem_types::{MonoTime, Signer, UnixMillis},
+    tandem_types::{MonoTime, UnixMillis},
 };
 
 pub use {

@@ -8,7 +8,7 @@ use {
 
 /// The key that signs gossip and repair messages. Stages fetch it in each step, because the identity can change.
 #[derive(Clone)]
-pub struct NodeSigner(NodeKey);
+pub struct NodeSigner(pub NodeKey);
 
 impl NodeSigner {
     /// Returns a signer for the identity that the node currently uses in gossip.

@@ -57,8 +57,7 @@ impl VotingStage {
     /// Creates the stage, which signs nothing until the role stage gives it a permit.
     pub fn new(shared: Shared, out: VotingOut, inbox: Rx<VotingInput>, senders: VoteSenders, keys: VoteKeys) -> Self {
         let node_state = shared.node_state.clone();
-        let setup =
-            VotingSetup { keys, vote_account: node_state.vote_account(), shred_version: node_state.shred_version };
+        let setup = VotingSetup { keys, vote_account: node_state.vote_account() };
         let driver = VotingDriver::new(StageIo { shared, out, senders }, setup);
         Self { inbox, driver, node_state, next_latency_check: MonoTime::ZERO }
     }

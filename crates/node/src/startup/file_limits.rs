@@ -79,7 +79,7 @@ fn raise() -> u64 {
     }
 }
 
-/// The file descriptors reserved for the node's own work. An Alpenglow node without peers keeps 56 open. The rest are
+/// The file descriptors reserved for the node's own work. An Alpenglow node without peers keeps 64 open. The rest are
 /// for etcd, the failover partner, the transaction history, and files that are being written.
 const RESERVE: u64 = 90;
 const REMEDY: &str = "allow more with LimitNOFILE=1000000 in the systemd unit, or `ulimit -n` before the start";

@@ -13,8 +13,7 @@ use {
     tandem_env::exit::Failure,
     tandem_identity::Keyring,
     tandem_role::config as role_config,
-    tandem_types::{Keypair, Pubkey, Signer},
-    zeroize::Zeroizing,
+    tandem_types::{Keypair, Pubkey},
 };
 
 /// This node's configured role in the pair, and the identity that the pair shares.
@@ -53,23 +52,19 @@ pub fn role_of(config: &Config, genesis: &Bank) -> Role {
 /// identity. With a file vote store it gossips as its identity at once, like agave, because Turbine shreds routed
 /// through a staked node that is absent from gossip are lost, and a new cluster would have to repair them.
 pub fn keyring_of(config: &Config, role: Role) -> Result<Keyring, Failure> {
-    let copy = |key: &Keypair| {
-        Keypair::try_from(&Zeroizing::new(key.to_bytes())[..])
-            .map_err(|error| Failure::failed(format!("copying a keypair: {error}")))
-    };
     let keyring = match role.configured {
         role_config::ConfiguredRole::Primary => {
             let keyring = Keyring::new(Keypair::new());
-            let identity = keyring.hold_identity(copy(&config.keys.identity)?);
-            if let TowerStorage::File { .. } = config.tower_storage {
+            let identity = keyring.hold_identity(config.keys.identity.clone());
+            if matches!(config.tower_storage, TowerStorage::File { .. }) && config.keys.identity.is_loaded() {
                 keyring.gossip_as_identity(&identity).map_err(Failure::refused)?;
             }
             keyring
         }
-        role_config::ConfiguredRole::Secondary => Keyring::new(copy(&config.keys.identity)?),
+        role_config::ConfiguredRole::Secondary => Keyring::new(config.keys.identity.clone()),
     };
     for voter in &config.keys.authorized_voters {
-        keyring.add_voter(copy(voter)?);
+        keyring.add_voter(voter.clone());
     }
     Ok(keyring)
 }

@@ -13,8 +13,7 @@ use {
     tandem_fence::Keys,
     tandem_identity::Keyring,
     tandem_monitor::owner::AutoConfig,
-    tandem_types::{Hash, InstanceId, Keypair, Pubkey, Signer},
-    zeroize::Zeroizing,
+    tandem_types::{Hash, InstanceId, Pubkey},
 };
 
 /// Puts the identity's keypair into the keyring for `--failover auto`, since no operator supplies it at the takeover.
@@ -34,8 +33,7 @@ pub fn take_key(config: &Config, identity: Option<Pubkey>, keyring: &Keyring) ->
         ))
         .remedy("name that keypair file with --authorized-voter, or leave --failover auto out"));
     };
-    let copy = Keypair::try_from(&Zeroizing::new(key.to_bytes())[..]);
-    keyring.hold_identity(copy.map_err(|error| Failure::failed(format!("copying a keypair: {error}")))?);
+    keyring.hold_identity(key.clone());
     Ok(())
 }
 

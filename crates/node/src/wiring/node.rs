@@ -58,7 +58,7 @@ impl Node {
         let (cluster, new_cluster_marker) = cluster_start(config, root.slot(), chain.restart_slot)?;
         let release = ReleaseRecorder::open(config.release_log.as_deref(), new_cluster_marker)?;
 
-        let keyring = Arc::new(keyring_of(config, role)?);
+        let keyring = Arc::new(keyring_of(config, role)?.with_shred_version(chain.start.shred_version));
         failover::take_key(config, role.identity, &keyring)?;
         let tls = TpuIdentity::new(&Keypair::new());
         let node_key = keyring.node();

@@ -100,6 +100,22 @@ pub fn inspect(
     };
     findings.push(authorized_voter(voter.key, keys, identity));
     findings.extend(bls_key(&voter, vote_account, keys));
+    findings.extend(voter.withdrawer.map(|key| withdrawer(key, target, keys, identity)));
+}
+
+/// Warns if a key that this machine has, or gets with a takeover, can also empty the vote account.
+fn withdrawer(key: Pubkey, target: &DoctorTarget<'_>, keys: &LocalKeys, identity: Option<Pubkey>) -> Finding {
+    let is_file = target.run.vote_account.as_ref().is_some_and(|text| text.parse::<Pubkey>().is_err());
+    let here = [identity, keys.identity, keys.vote_account.filter(|_| is_file)];
+    if !here.contains(&Some(key)) && !keys.authorized_voters.contains(&key) {
+        return Finding::ok("withdrawer", format!("{key} is none of the validator's keys"));
+    }
+    Finding::warn(
+        "withdrawer",
+        format!("{key} is one of the validator's keys"),
+        "whoever breaks into this machine can take the vote account and its balance",
+        "give that right to a key that is on no server, with `solana vote-authorize-withdrawer-checked`",
+    )
 }
 
 /// Checks that the vote store has the last on-chain vote. A standby with a local vote store is exempt, because it
@@ -194,6 +210,7 @@ fn bls_key(voter: &Voter, vote_account: Pubkey, keys: &LocalKeys) -> Option<Find
 }
 
 struct Voter {
+    withdrawer: Option<Pubkey>,
     key: Pubkey,
     /// The BLS public key in base58, or `None` if the account predates BLS keys.
     bls_key: Option<String>,
@@ -204,7 +221,8 @@ fn voter_of(rpc: &RpcClient, vote_account: Pubkey) -> Option<Voter> {
     let account: Value = rpc.call("getAccountInfo", params).ok()?;
     let state = &account["value"]["data"]["parsed"]["info"];
     let key = state["authorizedVoters"].as_array()?.last()?["authorizedVoter"].as_str()?.parse().ok()?;
-    Some(Voter { key, bls_key: state["blsPubkeyCompressed"].as_str().map(str::to_owned) })
+    let withdrawer = state["authorizedWithdrawer"].as_str().and_then(|text| text.parse().ok());
+    Some(Voter { key, withdrawer, bls_key: state["blsPubkeyCompressed"].as_str().map(str::to_owned) })
 }
 
 /// Compares the local clock with the latest confirmed block's time, which has whole seconds.
@@ -273,7 +291,7 @@ mod tests {
         let bls_key = |key: &Keypair| bs58::encode(BlsSecretKey::derive(key).unwrap().public_key()).into_string();
         let keys = LocalKeys { bls_keys: [(voter.pubkey(), bls_key(&voter))].into(), ..LocalKeys::default() };
         let found = |key: &Keypair, on_chain: Option<&Keypair>| {
-            let voter = Voter { key: key.pubkey(), bls_key: on_chain.map(bls_key) };
+            let voter = Voter { withdrawer: None, key: key.pubkey(), bls_key: on_chain.map(bls_key) };
             super::bls_key(&voter, Pubkey::default(), &keys).map(|finding| finding.verdict)
         };
         assert_eq!(found(&voter, Some(&voter)), Some(Verdict::Ok));

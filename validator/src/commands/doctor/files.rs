@@ -4,11 +4,10 @@ use {
     super::{DoctorTarget, Finding},
     crate::{args::TowerStorageKind, commands::store_location::address},
     std::{collections::HashMap, fs, os::unix::fs::PermissionsExt, path::Path},
-    tandem_bls::BlsSecretKey,
     tandem_etcd::{Certificate, check_client},
-    tandem_identity::read_existing_keypair,
+    tandem_identity::{Key, KeyFile},
     tandem_status::{check::Level, health::certificate_level},
-    tandem_types::{Keypair, Pubkey, Signer},
+    tandem_types::Pubkey,
 };
 
 /// The public keys that `doctor` could read from the validator's flags.
@@ -24,8 +23,8 @@ pub struct LocalKeys {
 }
 
 impl LocalKeys {
-    fn take(&mut self, key: &Keypair) -> Pubkey {
-        let votes = BlsSecretKey::derive(key).map(|secret| bs58::encode(secret.public_key()).into_string());
+    fn take(&mut self, key: &Key) -> Pubkey {
+        let votes = key.bls_public_key().map(|public| bs58::encode(public).into_string());
         self.bls_keys.extend(votes.map(|votes| (key.pubkey(), votes)));
         key.pubkey()
     }
@@ -64,13 +63,18 @@ pub fn inspect(target: &DoctorTarget<'_>, findings: &mut Vec<Finding>) -> LocalK
     keys
 }
 
-fn keypair(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> Option<Keypair> {
+fn keypair(flag: &str, path: &Path, findings: &mut Vec<Finding>) -> Option<Key> {
     if is_pipe(flag, path, findings) {
         return None;
     }
     let subject = format!("keypair {}", path.display());
-    match read_existing_keypair(path) {
-        Ok(key) => {
+    match KeyFile::read(path).and_then(|file| Ok((matches!(file, KeyFile::InService(_)), file.into_key()?))) {
+        Ok((true, key)) => {
+            findings.push(super::signer::inspect_key(&subject, &key));
+            findings.extend(path.exists().then(|| private(&subject, path, &format!("{} ({flag})", key.pubkey()))));
+            Some(key)
+        }
+        Ok((false, key)) => {
             let pubkey = key.pubkey();
             findings.push(private(&subject, path, &format!("{pubkey} ({flag})")));
             Some(key)

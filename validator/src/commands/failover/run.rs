@@ -8,7 +8,6 @@ use {
     std::path::{Path, PathBuf, absolute},
     tandem_admin::client::AdminClient,
     tandem_env::exit::Failure,
-    tandem_types::Signer,
 };
 
 /// Waits for a restart window unless `--no-wait` is given, and then takes the identity over.

@@ -1,7 +1,7 @@
 //! `validator fallback status`, `leave`, `return` and `forget`. They reach the service through the vote store.
 
 use {
-    super::{require_etcd, staked_keypair},
+    super::{require_etcd, staked_key_path},
     crate::{
         args::{FallbackTarget, OutputFormat},
         commands::store_location::{Access, StoreLocation, address, store_failure},
@@ -21,6 +21,7 @@ use {
     },
     tandem_env::{exit::Failure, wall_clock},
     tandem_fallback::{FOREIGN_SEAL, operator},
+    tandem_identity::KeyFile,
     tandem_status::{HandoverReport, NodeStatus},
     tandem_tower_storage::VoteStore,
     tandem_types::Slot,
@@ -75,7 +76,7 @@ pub fn bring_back(
     stays_off: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
-    let (mut store, keypair) = (open(ledger, target)?, staked_keypair(target)?);
+    let (mut store, keypair) = (open(ledger, target)?, KeyFile::read(staked_key_path(target)?)?);
     let (report, mut admin) = (Report::read(&mut store)?, AdminClient::connect(ledger)?);
     if report.seal.is_some() {
         let node = check_ready(&mut admin, &store, &report)?;
@@ -93,7 +94,7 @@ pub fn bring_back(
         }
     }
     let report: HandoverReport = AdminClient::connect(ledger)
-        .and_then(|mut admin| admin.call_with_key("tandemSetIdentity", &keypair, &["false", "true"]))
+        .and_then(|mut admin| admin.call_with_key_file("tandemSetIdentity", &keypair, &["false", "true"]))
         .map_err(|it| Failure {
             what: format!("agave has no identity, but this machine does not vote: {}", it.what),
             ..it

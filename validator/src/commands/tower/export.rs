@@ -12,9 +12,9 @@ use {
         exit::{Failure, Status},
         write_durably,
     },
-    tandem_identity::{read_existing_keypair, signed_history},
+    tandem_identity::{Key, KeyFile, sign_history},
     tandem_tower_storage::{Comparison, StoreSnapshot, VoteFile, VoteStore},
-    tandem_types::{Keypair, Pubkey, Slot},
+    tandem_types::{Pubkey, Slot},
     tandem_wire::tower_file,
 };
 
@@ -67,16 +67,16 @@ pub fn export(ledger: &Path, args: &TowerExportArgs) -> Result<(), Failure> {
 }
 
 /// Returns the identity's keypair. Agave reads only a vote history that the identity itself has signed.
-fn signing_key(args: &TowerExportArgs) -> Result<Keypair, Failure> {
+fn signing_key(args: &TowerExportArgs) -> Result<Key, Failure> {
     if args.format == TowerFormat::Json {
         return Err(Failure::usage("an interchange file holds a tower, but this identity votes by Alpenglow")
             .remedy("remove --format to write agave's vote history file"));
     }
-    let Some(path) = args.place.identity.as_deref().map(Path::new).filter(|path| path.exists()) else {
+    let Some(path) = args.place.identity.as_deref().map(Path::new).filter(|path| KeyFile::exists(path)) else {
         return Err(Failure::usage("a vote history is signed by its identity, and only an address is given")
             .remedy("name the keypair file: --identity validator-keypair.json"));
     };
-    read_existing_keypair(path)
+    KeyFile::read(path)?.into_key()
 }
 
 fn encode(
@@ -84,12 +84,13 @@ fn encode(
     snapshot: &StoreSnapshot,
     place: &StoreLocation,
     (format, vote_account): (TowerFormat, Option<Pubkey>),
-    keypair: Option<&Keypair>,
+    keypair: Option<&Key>,
 ) -> Result<Export, Failure> {
     let last_vote = snapshot.last_vote();
     let tower = match (file, keypair) {
         (Some(VoteFile::History(history)), Some(keypair)) => {
-            let (name, bytes) = (history_file_name(&place.identity), signed_history(keypair, &history));
+            let (name, bytes) =
+                (history_file_name(&place.identity), sign_history(keypair, &history).map_err(Failure::refused)?);
             return Ok(Export { name, bytes, last_vote });
         }
         (Some(VoteFile::Tower(tower)), _) => tower,

@@ -15,7 +15,7 @@ use {
     tandem_env::exit::Failure,
     tandem_node::config::{Config, TowerStorage},
     tandem_tower_storage::{ChainFork, Comparison, VoteStore},
-    tandem_types::{Pubkey, Signer},
+    tandem_types::Pubkey,
     tandem_wire::tower_file,
     tracing::info,
 };

@@ -106,7 +106,7 @@ impl Rig {
             wall_clock: || UnixMillis(0),
         };
         let worker = StoreWorker::new(setup).unwrap();
-        let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(vote_account), shred_version: 0 };
+        let setup = VotingSetup { keys: keyring.vote_keys(), vote_account: Some(vote_account) };
         let mut rig = Self { driver: VotingDriver::new(TestIo::default(), setup), worker, store, number };
         rig.send(VotingInput::Store(StoreCommand::Read { read: ReadId(0) }));
         rig.finish_all();

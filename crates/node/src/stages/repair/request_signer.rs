@@ -47,7 +47,7 @@ impl RequestSigner {
 
 impl Job {
     fn run(self) -> u64 {
-        send(&self.port, &Vec::from_iter(self.requests.iter().map(|request| (request.to, request.sign(&self.signer)))))
+        send(&self.port, &Request::sign_all(&self.requests, |payloads| self.signer.0.sign_all(payloads)))
     }
 }
 

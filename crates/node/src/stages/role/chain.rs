@@ -6,14 +6,13 @@ use {
     std::{sync::atomic::Ordering::Relaxed, time::Duration},
     tandem_admin::health_watch::VoterKeys,
     tandem_bank::Bank,
-    tandem_bls::BlsSecretKey,
-    tandem_identity::Keyring,
+    tandem_identity::{Key, Keyring},
     tandem_monitor::{
         catch_up::{CatchUp, Cluster, ClusterSample, Start},
         chain::{Candidate, ChainStatus, LeaderSchedule, OwnerHeartbeat},
     },
     tandem_node_state::NodeState,
-    tandem_types::{BlockKey, Hash, Keypair, MonoTime, Pubkey, Signer, Slot},
+    tandem_types::{BlockKey, Hash, MonoTime, Pubkey, Slot},
 };
 
 pub struct ChainWatch {
@@ -128,7 +127,7 @@ pub fn hash_of(node_state: &NodeState, bank: &Bank, slot: Slot) -> Option<Hash> 
 /// The identity that a `set-identity` request, real or planned, would give this node.
 #[derive(Clone, Copy)]
 pub enum OfferedKey<'a> {
-    Key(&'a Keypair),
+    Key(&'a Key),
     /// The public key of a keypair that is not on this node yet.
     Name(&'a Pubkey),
 }
@@ -140,7 +139,9 @@ pub fn candidate(shared: &Shared, keyring: &Keyring, with: Option<OfferedKey<'_>
     let (root, tip) = (&chain.finalized, &chain.processed);
     let account = node_state.vote_account();
     let may_vote_in = |slot| account.is_some_and(|it| may_vote(tip, slot, &it, tip.bls_key(&it, slot), keyring, with));
-    let authorized_voter_held = may_vote_in(tip.slot());
+    // Votes are sent under the identity, so they need its key too.
+    let awaits_key = account.and_then(|it| root.identity_of(&it)).is_some_and(|it| keyring.awaits_key(&it));
+    let authorized_voter_held = !awaits_key && may_vote_in(tip.slot());
     let epoch_end = tip.epoch_schedule().get_last_slot_in_epoch(tip.epoch());
     Candidate {
         vote_account: account,
@@ -194,7 +195,7 @@ fn may_vote(
         return with.is_some_and(is_voter) || voter.is_some_and(|voter| keyring.holds_voter(voter));
     };
     let fits = |brought| match brought {
-        OfferedKey::Key(key) => BlsSecretKey::derive(key).is_some_and(|secret| secret.public_key() == counted),
+        OfferedKey::Key(key) => key.bls_public_key() == Some(counted),
         // Most vote accounts derive their BLS key from the authorized voter.
         OfferedKey::Name(_) => is_voter(brought),
     };

@@ -29,7 +29,7 @@ use {
         inputs::{StoreCommand, VotingInput},
     },
     tandem_fence::tower::{StoredTower, decision::Tower},
-    tandem_identity::{Keyring, Permit},
+    tandem_identity::{Key, Keyring, Permit},
     tandem_monitor::chain::Candidate,
     tandem_net::TpuIdentity,
     tandem_role::{
@@ -38,7 +38,7 @@ use {
     },
     tandem_status::{HandoverReport, StepDownReport},
     tandem_telemetry::Counter,
-    tandem_types::{Keypair, MonoTime, Pubkey, Slot, UnixMillis},
+    tandem_types::{MonoTime, Pubkey, Slot, UnixMillis},
     tandem_vote::AdoptedTower,
     tandem_wire::contact_info::SocketTag,
     tokio::sync::oneshot,
@@ -159,7 +159,7 @@ impl RoleIo for StageIo {
         self.shared.node_state.chain.load().processed.slot()
     }
 
-    fn candidate(&self, with: Option<&Keypair>) -> Candidate {
+    fn candidate(&self, with: Option<&Key>) -> Candidate {
         chain::candidate(&self.shared, &self.keyring, with.map(OfferedKey::Key))
     }
 

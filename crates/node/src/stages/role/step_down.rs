@@ -12,9 +12,10 @@ use {
         FileCommand, FileWriteReport, IdentityFlags,
         inputs::{StoreCommand, VotingInput},
     },
+    tandem_identity::Key,
     tandem_role::event::RoleState,
     tandem_status::HandoverReport,
-    tandem_types::{Keypair, MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS, Signer},
+    tandem_types::{MonoTime, NUM_CONSECUTIVE_LEADER_SLOTS},
 };
 
 /// The `set-identity` requests that wait for a leader window to end, or for agave's vote history file to be written.
@@ -28,7 +29,7 @@ pub(super) struct StepDowns {
 }
 
 pub(super) struct Request {
-    pub keypair: Keypair,
+    pub keypair: Key,
     pub flags: IdentityFlags,
     pub reply: Reply,
 }

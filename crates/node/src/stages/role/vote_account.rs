@@ -11,7 +11,7 @@ use {
     tandem_env::exit::{Failure, Status},
     tandem_role::ConfiguredRole,
     tandem_tips::TipConfig,
-    tandem_types::{MonoTime, Pubkey, Signer},
+    tandem_types::{MonoTime, Pubkey},
 };
 
 /// The vote accounts that this process has served.

@@ -61,7 +61,7 @@ pub fn world_of(change: impl FnOnce(&mut DevelopmentGenesis)) -> (World, Readers
     let (blockstore, reader) = Blockstore::open(&folder.path().join("ledger"), Options::default()).expect("a ledger");
     let bells = Bells::default();
     let (writers, readers) = topology::build(&bells);
-    let keyring = Arc::new(Keyring::new(leader()));
+    let keyring = Arc::new(Keyring::new(leader()).with_shred_version(genesis.shred_version));
     let shared = shared(&genesis, &root, &keyring, reader, &folder);
     (World { genesis, root, shared, keyring, writers, bells, folder }, readers, blockstore)
 }

@@ -9,6 +9,7 @@ use {
         Failback, OnLoss, OnRestart,
         config::ConfiguredRole::{Primary, Secondary},
     },
+    tandem_types::Signer,
 };
 
 /// Returns the `--identity` key and the initial keyring of a node with this role and vote store.
@@ -27,7 +28,12 @@ fn keyring(configured: role_config::ConfiguredRole, tower_storage: TowerStorage)
             sends_to_leaders: true,
         },
         ledger: "ledger".into(),
-        keys: Keys { identity, authorized_voters: Vec::new(), faucet: None },
+        keys: Keys {
+            signers: tandem_identity::Signers::offline(),
+            identity: identity.into(),
+            authorized_voters: Vec::new(),
+            faucet: None,
+        },
         vote_account: None,
         check_vote_account: true,
         voting: false,

@@ -11,6 +11,7 @@ use {
     tandem_entry::Footer,
     tandem_failover::inputs::VotingInput,
     tandem_genesis::DevelopmentGenesis,
+    tandem_signer::{Key, TipRule},
     tandem_tower_storage::VoteStore,
     tandem_types::{Slot, Term},
 };
@@ -31,12 +32,14 @@ pub(super) struct Case {
     pub sent: Vec<(Slot, Shred)>,
     pub made: Vec<(Arc<Bank>, Vec<TransactionRecord>)>,
     pub votes: Footer,
+    identity: Key,
 }
 
 impl Case {
     pub(super) fn of(change: impl FnOnce(&mut DevelopmentGenesis)) -> Self {
         let (world, readers, blockstore) = world_of(change);
-        world.keyring.hold_identity(leader());
+        let identity = Key::from(leader());
+        world.keyring.hold_identity(identity.clone());
         let store = TestKv::new(&world).claimed_by(1);
         let Readers { producer, transactions, bundles, voting, replay, shreds, role, votor, .. } = readers;
         let (out, keys, links) = (
@@ -49,6 +52,7 @@ impl Case {
                 .expect("threads");
         let now = MonoTime::from_millis(1_000);
         Self {
+            identity,
             stage,
             world,
             blockstore,
@@ -69,6 +73,9 @@ impl Case {
     /// Replaces the block builder by one with other settings. Call this before the stage has done any work.
     pub(super) fn restart_with(&mut self, leading: crate::leader_context::LeaderContext) {
         let World { shared, writers, bells, root, .. } = &mut self.world;
+        let builder_percent_max = leading.builder_percent_max;
+        let rule = leading.tips().map(|tips| TipRule { config: tips.config, vote_account: None, builder_percent_max });
+        self.identity.signer().set_tips(rule).expect("a signer");
         shared.leading = Arc::new(leading);
         self.stage.builder = BlockBuilder::new(shared.clone(), ProducerOut::of(writers), &bells.producer, root.clone())
             .expect("threads");

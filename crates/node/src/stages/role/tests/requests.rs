@@ -204,7 +204,7 @@ impl Case {
     fn ask(&self, keypair: Keypair, require_tower: bool) -> oneshot::Receiver<Result<HandoverReport, AdminError>> {
         let (reply, answer) = oneshot::channel();
         self.deliver(RoleInput::Request(RoleRequest::SetIdentity {
-            keypair,
+            keypair: keypair.into(),
             flags: flags(require_tower),
             account: None,
             reply,
@@ -296,7 +296,7 @@ fn a_refused_request_does_not_leave_its_key_behind() {
     let held = Keypair::new_from_array([93; 32]);
     let case = |holds: bool| {
         let mut case = Case::new(config(ConfiguredRole::Secondary, OnLoss::Exit));
-        let before = case.world.keyring.exchange_identity(held.insecure_clone());
+        let before = case.world.keyring.exchange_identity(held.insecure_clone().into());
         if !holds {
             case.world.keyring.put_back_identity(None);
         }

@@ -112,7 +112,7 @@ impl Bench {
     fn promote(&mut self, term: u64) -> Permit {
         let (reply, mut answer) = oneshot::channel();
         self.send(RoleInput::Request(RoleRequest::SetIdentity {
-            keypair: leader(),
+            keypair: leader().into(),
             flags: flags(false),
             account: None,
             reply,
@@ -252,7 +252,12 @@ fn a_key_that_was_refused_is_not_kept() {
     for _ in 0..3 {
         let (reply, mut answer) = oneshot::channel();
         let keypair = Keypair::new_from_array([77; 32]);
-        bench.send(RoleInput::Request(RoleRequest::SetIdentity { keypair, flags: flags(false), account: None, reply }));
+        bench.send(RoleInput::Request(RoleRequest::SetIdentity {
+            keypair: keypair.into(),
+            flags: flags(false),
+            account: None,
+            reply,
+        }));
         let refused = answer.try_recv().expect("answered").expect_err("a stranger's identity");
         assert_eq!(refused.status, 5);
     }
@@ -269,7 +274,7 @@ fn a_key_that_another_node_speaks_under_is_refused() {
     bench.world.set_peers([contact]);
     let (reply, mut answer) = oneshot::channel();
     bench.send(RoleInput::Request(RoleRequest::SetIdentity {
-        keypair: secondary,
+        keypair: secondary.into(),
         flags: flags(false),
         account: None,
         reply,

@@ -4,7 +4,10 @@ use {
     std::{
         fs::{self, File},
         io::{self, Read, Write},
-        os::unix::fs::{OpenOptionsExt, PermissionsExt},
+        os::{
+            fd::AsFd,
+            unix::fs::{OpenOptionsExt, PermissionsExt},
+        },
         path::Path,
     },
     tandem_env::exit::{Failure, Status},
@@ -54,12 +57,19 @@ pub enum KeypairFileError {
 
 /// Reads a key from a file; `-` is standard input.
 pub fn read_keypair_file(path: &Path) -> Result<Keypair, KeypairFileError> {
-    if path == Path::new("-") {
-        return read_keypair(&mut io::stdin().lock(), "standard input");
-    }
-    let name = path.display().to_string();
-    match File::open(path) {
-        Ok(mut file) => read_keypair(&mut file, &name),
+    read_key_text(path).and_then(|(name, text)| read_keypair(&mut &text[..], &name))
+}
+
+/// Returns a key file's name for messages, and its unparsed text; `-` is standard input.
+pub fn read_key_text(path: &Path) -> Result<(String, Zeroizing<Vec<u8>>), KeypairFileError> {
+    let (name, file) = if path == Path::new("-") {
+        // The buffer of `Stdin` would keep a copy.
+        ("standard input".to_owned(), io::stdin().as_fd().try_clone_to_owned().map(File::from))
+    } else {
+        (path.display().to_string(), File::open(path))
+    };
+    match file.and_then(|mut file| read_text(&mut file)) {
+        Ok(text) => Ok((name, text)),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) => {
             Err(explain_non_path(&name).map_or(KeypairFileError::Missing { name }, KeypairFileError::NotAPath))
         }
@@ -117,15 +127,25 @@ fn is_seed_phrase(text: &[u8]) -> bool {
     words.clone().flatten().all(u8::is_ascii_lowercase) && matches!(words.count(), 12 | 15 | 18 | 21 | 24)
 }
 
+/// Reads at most one byte more than a key file may have. `read_to_end` would leave copies on the stack or the heap.
+fn read_text(input: &mut dyn Read) -> io::Result<Zeroizing<Vec<u8>>> {
+    let (mut text, mut length) = (Zeroizing::new(vec![0; FILE_BYTES_MAX + 1]), 0);
+    loop {
+        match input.read(&mut text[length..]) {
+            Ok(0) => break,
+            Ok(count) => length += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    text.truncate(length);
+    Ok(text)
+}
+
 /// Reads a keypair from `input`. `name` identifies the source in error messages.
 pub fn read_keypair(input: &mut dyn Read, name: &str) -> Result<Keypair, KeypairFileError> {
     let name = name.to_string();
-    // The buffer must never grow, because a reallocation would leave a copy of the secret behind.
-    let mut text = Zeroizing::new(Vec::with_capacity(FILE_BYTES_MAX + 1));
-    let limit = FILE_BYTES_MAX as u64 + 1;
-    if let Err(source) = input.take(limit).read_to_end(&mut text) {
-        return Err(KeypairFileError::Read { name, source });
-    }
+    let text = read_text(input).map_err(|source| KeypairFileError::Read { name: name.clone(), source })?;
     if text.len() > FILE_BYTES_MAX {
         return Err(KeypairFileError::NotAKeypair { name });
     }

@@ -1,0 +1,213 @@
+//! Connects to a signer. Votes, blocks and the operator's requests each have a socket, and so a thread in the signer.
+//! Whatever strangers can cause uses the other sockets, and never counts as a hang.
+
+use {
+    crate::{
+        protocol::{Denial, Payload, Reply, Request, SignerStatus, TipRule, decode, read_frame, write_frame},
+        server::CHILD_ARGUMENTS,
+        vault::{Rights, Vault, lock},
+    },
+    rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
+    std::{
+        io::{self, ErrorKind, IoSlice, Read, Write},
+        mem::MaybeUninit,
+        net::Shutdown,
+        os::{
+            fd::{AsFd, OwnedFd},
+            unix::{net::UnixStream, process::CommandExt},
+        },
+        path::Path,
+        process::{Child, Command, Stdio},
+        sync::{Arc, Mutex, OnceLock},
+        time::Duration,
+    },
+    tandem_env::exit::Failure,
+    tandem_types::Pubkey,
+};
+
+/// A handle to a signer, which any thread may use.
+#[derive(Default)]
+pub struct SignerClient {
+    /// The vault, if it is in this process. There are no lanes then.
+    local: Option<Arc<Vault>>,
+    lanes: Vec<(UnixStream, Mutex<()>)>,
+    child: Mutex<Option<Child>>,
+    loss: OnceLock<String>,
+    /// The keys that the signer had at the last `status`.
+    keys: Mutex<Vec<Pubkey>>,
+    has_answered: OnceLock<()>,
+}
+
+impl SignerClient {
+    pub(crate) fn local(vault: Arc<Vault>) -> Self {
+        Self { local: Some(vault), ..Self::default() }
+    }
+
+    /// Connects to a signer service.
+    pub fn connect(socket: &Path) -> Result<Self, Failure> {
+        let streams = (0..LANES).map(|_| UnixStream::connect(socket)).collect::<io::Result<_>>();
+        streams.and_then(|streams| Self::open(streams, None)).map_err(|error| {
+            Failure::failed(format!("no signer answers at {}: {error}", socket.display()))
+                .remedy("check that `validator signer run` is running there, and that its --allow-user is this user")
+        })
+    }
+
+    /// Starts `program` as a signer that ends with this process.
+    pub fn spawn(program: &Path) -> io::Result<Self> {
+        let (ours, theirs): (Vec<_>, Vec<_>) = (0..LANES).map(|_| UnixStream::pair()).collect::<io::Result<_>>()?;
+        let (sender, receiver) = UnixStream::pair()?;
+        let descriptors = Vec::from_iter(theirs.iter().map(AsFd::as_fd));
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(LANES))];
+        let mut passed = SendAncillaryBuffer::new(&mut space);
+        passed.push(SendAncillaryMessage::ScmRights(&descriptors));
+        sendmsg(sender, &[IoSlice::new(&[0])], &mut passed, SendFlags::empty())?;
+        drop(theirs);
+
+        let mut command = Command::new(program);
+        command.arg0("tandem-signer").args(CHILD_ARGUMENTS).stdin(OwnedFd::from(receiver)).stdout(Stdio::null());
+        command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH"));
+        // systemd and terminals signal the whole group, but the validator needs its signer until it has stepped down.
+        // SAFETY: both calls are async-signal-safe, and the first initializes the set.
+        unsafe {
+            command.pre_exec(|| {
+                let mut all = MaybeUninit::uninit();
+                libc::sigfillset(all.as_mut_ptr());
+                libc::sigprocmask(libc::SIG_BLOCK, all.as_ptr(), std::ptr::null_mut());
+                Ok(())
+            })
+        };
+        let child = command.spawn()?;
+        drop(command);
+        Self::open(ours, Some(child))
+    }
+
+    pub(crate) fn open(streams: Vec<UnixStream>, child: Option<Child>) -> io::Result<Self> {
+        streams.iter().try_for_each(|it| it.set_read_timeout(Some(TICK)).and(it.set_write_timeout(Some(TICK))))?;
+        let lanes = streams.into_iter().map(|stream| (stream, Mutex::default())).collect();
+        let client = Self { lanes, child: Mutex::new(child), ..Self::default() };
+        client.status().map_err(|denial| io::Error::other(client.loss().unwrap_or(denial.to_string())))?;
+        client.has_answered.get_or_init(|| ());
+        Ok(client)
+    }
+
+    /// Sends a request, and waits for its reply. Once the signer has ended or hung, every call fails at once.
+    pub fn call(&self, request: &Request<'_>) -> Result<Reply, Denial> {
+        let reply = match &self.local {
+            Some(vault) => vault.answer(Rights::Operator, request),
+            None => self.exchange(request).unwrap_or_else(|error| {
+                match error.kind() {
+                    // The request is too large, and nothing was sent.
+                    ErrorKind::InvalidInput => return Reply::Denied(Denial::Malformed),
+                    ErrorKind::TimedOut => self.close("the signer hangs"),
+                    _ => self.close("the signer has closed its connection"),
+                }
+                Reply::Denied(Denial::Lost)
+            }),
+        };
+        if let Reply::Denied(denial) = reply { Err(denial) } else { Ok(reply) }
+    }
+
+    fn exchange(&self, request: &Request<'_>) -> io::Result<Reply> {
+        use Payload::*;
+        let (lanes, ticks) = match request {
+            _ if self.has_answered.get().is_none() => (0..1, START_TICKS),
+            Request::PrepareVotes { .. } | Request::Sign(_, Vote { .. } | TowerVote { .. } | TowerFile(_)) => {
+                (1..2, HANG_TICKS)
+            }
+            Request::Sign(_, FecSet { .. } | TipCrank { .. }) => (2..3, HANG_TICKS),
+            // Our votes need outgoing connections, so those do not queue behind strangers' handshakes.
+            Request::Sign(_, Handshake(content)) if content.get(73..79) == Some(b"client") => (3..4, u32::MAX),
+            Request::Sign(_, Handshake(_) | EngineLogin(_) | BamLogin(_)) => (4..5, u32::MAX),
+            Request::Sign(_, Node(batch)) => (if batch.len() == 1 { 5..6 } else { 6..LANES }, u32::MAX),
+            _ => (0..1, HANG_TICKS),
+        };
+        let lanes = &self.lanes[lanes];
+        let free = lanes.iter().find_map(|(stream, turn)| Some((stream, turn.try_lock().ok()?)));
+        let (stream, _turn) = free.unwrap_or_else(|| (&lanes[0].0, lock(&lanes[0].1)));
+        let mut stream = TimedStream { stream, ticks };
+        write_frame(&mut stream, request)?;
+        match request {
+            Request::PrepareVotes { .. } => Ok(Reply::Done),
+            // A newer signer may have a reason that this version does not know.
+            _ => Ok(decode(&read_frame(stream)?).unwrap_or_else(Reply::Denied)),
+        }
+    }
+
+    /// Asks the signer for its status, and notes which keys it has.
+    pub fn status(&self) -> Result<SignerStatus, Denial> {
+        let Reply::Status(status) = self.call(&Request::Status)? else { return Err(Denial::Malformed) };
+        lock(&self.keys).clone_from(&status.keys);
+        Ok(status)
+    }
+
+    /// Sends the text of a key file, and returns the key's address.
+    pub fn add_key(&self, name: &str, text: &[u8]) -> Result<Pubkey, Failure> {
+        match self.call(&Request::AddKey { name, text }).map_err(Failure::failed)? {
+            Reply::Added(added) => added.map_err(Failure::usage),
+            _ => Err(Failure::failed(Denial::Malformed)),
+        }
+    }
+
+    /// Sets which tip cranks are signed.
+    pub fn set_tips(&self, rule: Option<TipRule>) -> Result<(), Failure> {
+        self.call(&Request::SetTips(rule)).map(drop).map_err(Failure::failed)
+    }
+
+    /// Returns why the signer can no longer be used, if that is so.
+    pub fn loss(&self) -> Option<String> {
+        self.loss.get().cloned()
+    }
+
+    /// Wakes all callers with an error, and ends a child signer.
+    pub fn close(&self, reason: &str) {
+        self.loss.get_or_init(|| reason.to_owned());
+        self.lanes.iter().for_each(|(stream, _)| drop(stream.shutdown(Shutdown::Both)));
+        if let Some(mut child) = lock(&self.child).take() {
+            let _has_ended = child.kill().and_then(|()| child.wait());
+        }
+    }
+
+    pub(crate) fn had_key(&self, key: &Pubkey) -> bool {
+        lock(&self.keys).contains(key)
+    }
+}
+
+/// A socket that fails after a number of short timeouts. A pause of the whole machine uses up only one of them.
+struct TimedStream<'a> {
+    stream: &'a UnixStream,
+    ticks: u32,
+}
+
+impl TimedStream<'_> {
+    fn retry(&mut self, mut call: impl FnMut(&UnixStream) -> io::Result<usize>) -> io::Result<usize> {
+        while self.ticks > 0 {
+            match call(self.stream) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.ticks -= 1,
+                result => return result,
+            }
+        }
+        Err(ErrorKind::TimedOut.into())
+    }
+}
+
+impl Read for TimedStream<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.retry(|mut stream| stream.read(bytes))
+    }
+}
+
+impl Write for TimedStream<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.retry(|mut stream| stream.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The number of sockets: one each for control, votes and blocks, and five for handshakes, gossip and repair.
+pub(crate) const LANES: usize = 8;
+const TICK: Duration = Duration::from_millis(250);
+const HANG_TICKS: u32 = 16;
+const START_TICKS: u32 = 80;

@@ -1,0 +1,108 @@
+//! Runs the signer process, as a validator's child or as a service. Each connection has a thread of its own.
+
+use {
+    crate::{
+        client::LANES,
+        protocol::{Denial, Request, decode_request, read_frame, write_frame},
+        sandbox::lock_stack,
+        vault::{Rights, Vault},
+    },
+    rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg, sockopt::socket_peercred},
+    std::{
+        fs,
+        io::{self, IoSliceMut, Read, Write},
+        mem::MaybeUninit,
+        os::unix::{
+            fs::{FileTypeExt, PermissionsExt},
+            net::{UnixListener, UnixStream},
+        },
+        panic::{AssertUnwindSafe, catch_unwind},
+        path::Path,
+        sync::Arc,
+        thread,
+        time::Duration,
+    },
+};
+
+/// The arguments with which the program must call [`run_child`], before it starts any thread.
+pub const CHILD_ARGUMENTS: [&str; 2] = ["signer", "child"];
+
+/// Serves the connections that the parent passes through standard input, until the parent has closed them.
+pub fn run_child() -> io::Result<()> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(LANES))];
+    let (mut passed, mut streams) = (RecvAncillaryBuffer::new(&mut space), Vec::new());
+    recvmsg(io::stdin(), &mut [IoSliceMut::new(&mut [0])], &mut passed, RecvFlags::empty())?;
+    for message in passed.drain() {
+        if let RecvAncillaryMessage::ScmRights(descriptors) = message {
+            streams.extend(descriptors.map(UnixStream::from));
+        }
+    }
+    // The name only helps operators to tell the processes apart.
+    let _ = fs::write("/proc/self/comm", "tandem-signer");
+    let vault = Arc::new(Vault::sandboxed());
+    let threads = streams.into_iter().map(|stream| spawn(vault.clone(), Rights::Parent, stream));
+    threads.collect::<io::Result<Vec<_>>>()?.into_iter().for_each(|thread| drop(thread.join()));
+    Ok(())
+}
+
+/// Listens on `socket` until the process is ended. Root and this process's user are operators.
+pub fn run_service(socket: &Path, validator_uid: u32) -> io::Result<()> {
+    let is_socket = fs::symlink_metadata(socket).is_ok_and(|found| found.file_type().is_socket());
+    if is_socket && UnixStream::connect(socket).is_err() {
+        fs::remove_file(socket)?;
+    }
+    let (listener, own_uid) = (UnixListener::bind(socket)?, rustix::process::geteuid().as_raw());
+    fs::set_permissions(socket, fs::Permissions::from_mode(0o666))?;
+    sd_notify::notify(false, &[sd_notify::NotifyState::Ready])?;
+    let vault = Arc::new(Vault::sandboxed());
+    for stream in listener.incoming() {
+        let admitted = stream.and_then(|stream| {
+            let rights = match socket_peercred(&stream)?.uid.as_raw() {
+                uid if uid == 0 || uid == own_uid => Ok(Rights::Operator),
+                // Other users are not counted, so that they cannot page the operator.
+                uid if uid != validator_uid => return Ok(()),
+                _ if Arc::strong_count(&vault) > CONNECTIONS_MAX => Err(Denial::Full),
+                _ => Ok(Rights::Validator),
+            };
+            match rights {
+                Ok(rights) => drop(spawn(vault.clone(), rights, stream)?),
+                Err(denial) => drop(vault.deny(denial)),
+            }
+            Ok(())
+        });
+        if let Err(error) = admitted {
+            eprintln!("a connection was not accepted: {error}");
+            thread::sleep(Duration::from_millis(100));
+        }
+    }
+    Ok(())
+}
+
+fn spawn(vault: Arc<Vault>, rights: Rights, stream: UnixStream) -> io::Result<thread::JoinHandle<()>> {
+    thread::Builder::new().spawn(move || {
+        lock_stack();
+        let _closed = serve(&vault, rights, &stream, &stream);
+        lock_stack();
+    })
+}
+
+/// Answers requests until the connection ends or cannot be parsed any further, which the error tells apart.
+pub fn serve(vault: &Vault, rights: Rights, mut input: impl Read, mut output: impl Write) -> io::Result<()> {
+    loop {
+        let body = read_frame(&mut input).inspect_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData {
+                vault.deny(Denial::Malformed);
+            }
+        })?;
+        let request = decode_request(&body);
+        // A request that hits a bug would hit it on both machines, so it must not end the connection.
+        let answer = |request| catch_unwind(AssertUnwindSafe(|| vault.answer(rights, request))).ok();
+        let reply = request.as_ref().ok().and_then(answer).unwrap_or_else(|| vault.deny(Denial::Malformed));
+        if !matches!(request, Ok(Request::PrepareVotes { .. })) {
+            write_frame(&mut output, &reply)?;
+        }
+    }
+}
+
+/// The validator and a few commands fit, and so do the locked stacks of their threads.
+const CONNECTIONS_MAX: usize = 8 * LANES;
