@@ -2,10 +2,11 @@
 # The functions that `validator pair` calls on a machine, as root, after it has sent this file and `machine` to a shell.
 # They need only a Debian base system, so they also work on the third machine and beside an older Tandem.
 : "${state:?}"
-stage='' has_lock=''
+# A package is unpacked outside $state, because other users than root try its program.
+stage='' has_lock='' unpacked=$state.unpacked
 clean_up() {
   [ -z "$stage" ] || rm -rf "$stage"
-  [ -z "$has_lock" ] || rm -rf "$state/upload.deb" "$state/unpacked" "$state/repack"
+  [ -z "$has_lock" ] || rm -rf "$state/upload.deb" "$unpacked" "$state/repack"
 }
 trap clean_up EXIT
 trap 'exit 1' HUP INT PIPE TERM
@@ -24,7 +25,7 @@ lock() {
   mkdir -p "$state" && chmod 700 "$state" && exec 9>"$state/lock"
   if flock --wait 120 9; then
     has_lock=yes stage=$(mktemp -d /run/tandem-pair-XXXXXX)
-    call true
+    call rm -rf "$unpacked"
   else
     call fail 'another command is changing this machine'
   fi
@@ -39,7 +40,7 @@ stage_file() {
 # Runs a function of `machine` in the staged folder. A package that is about to be installed judges the files.
 staged() {
   cd "${stage:?}"
-  PATH=$state/unpacked/usr/bin:$PATH
+  PATH=$unpacked/usr/bin:$PATH
   "$@"
 }
 
@@ -51,9 +52,10 @@ cli() {
   ledger=$(readlink "/proc/$pid/fd/"[0-9] "/proc/$pid/fd/"[0-9][0-9] 2>/dev/null | sed -n 's,/lock$,,p' |
     while IFS= read -r folder; do [ ! -S "$folder/admin.rpc" ] || echo "$folder"; done | head -n 1)
   if [ -n "$ledger" ]; then
-    "/proc/$pid/exe" --ledger "$ledger" "$@"
+    # Only root can follow this link of a process that is not dumpable.
+    as_sol /proc/self/fd/8 --ledger "$ledger" "$@" 8<"/proc/$pid/exe"
   else
-    validator --config /etc/tandem/validator.toml "$@"
+    as_sol validator --config /etc/tandem/validator.toml "$@"
   fi
 }
 
@@ -92,10 +94,12 @@ facts() {
   set +e
   has_systemd && echo 'systemd yes'
   [ -d "$1/member/wal" ] && echo 'etcd-data yes'
-  sha256sum /etc/tandem/* /etc/etcd/*.pem /etc/default/etcd /etc/nftables.conf 2>/dev/null | sed 's/^/digest /'
+  sha256sum /etc/tandem/* /etc/default/etcd /etc/nftables.conf 2>/dev/null | sed 's/^/digest /'
+  as_user etcd sha256sum /etc/etcd/*.pem 2>/dev/null | sed -n 's,^[0-9a-f]*  /etc/etcd/,digest &,p'
+  echo "text /etc/etcd/member.pem $(as_user etcd cat /etc/etcd/member.pem 2>/dev/null | base64 -w 0)"
   sed 's/^/recorded /' "$state/installed" 2>/dev/null
   for file in /etc/tandem/validator.toml /etc/tandem/flags /etc/tandem/validator.pem /etc/default/etcd \
-    /etc/etcd/member.pem /etc/nftables.conf; do
+    /etc/nftables.conf; do
     [ -f "$file" ] && echo "text $file $(base64 -w 0 "$file")"
   done
   unit_facts etcd /etc/etcd/etcd-ca.pem
@@ -105,8 +109,8 @@ facts() {
   [ ! -e /etc/tandem/validator.toml ] || cli failover status --output json 2>&1 | sed 's/^/status /'
 }
 
-# Succeeds if the etcd member in the folder $1 has ever stored an owner.
-has_history() { grep -qa '/owner' "$1/member/snap/db"; }
+# Succeeds if the etcd member in the folder $1 has ever stored an owner, or if its data cannot be read.
+has_history() { as_user etcd grep -qa '/owner' "$1/member/snap/db" || [ $? != 1 ]; }
 
 # etcd waits for its connections to end, and one from a dead machine never does. A kill loses none of its data.
 stop_unit() {
@@ -166,7 +170,7 @@ clear_etcd() {
   ! has_systemd || kill_etcd
   [ -d "$1" ] || return 0
   aside=$1.removed-$(date -u +%Y%m%dT%H%M%S)
-  mv "$1" "$aside"
+  in_folder "$(dirname "$1")" mv -T "${1##*/}" "${aside##*/}"
   echo "  the data of an earlier member is now in $aside"
 }
 
@@ -206,10 +210,10 @@ recent_log() { journalctl --unit="$1" --lines=8 --output=cat --no-pager 2>/dev/n
 log_between() {
   journalctl --unit=tandem-validator --unit=tandem-fallback --unit=etcd --since="@$1" --until="@$2" \
     --output=short-unix --no-pager --no-hostname 2>/dev/null | head -n 5000
-  file=$(validator config show --config /etc/tandem/validator.toml 2>/dev/null | sed -nE 's/^\S+ +--log //p')
+  file=$(as_sol validator config show --config /etc/tandem/validator.toml 2>/dev/null | sed -nE 's/^\S+ +--log //p')
   [ -n "$file" ] || return 0
   # The lines of a log file begin with the time in UTC, which sorts as text.
-  cat "$file.1" "$file" 2>/dev/null |
+  as_sol cat "$file.1" "$file" 2>/dev/null |
     awk -v from="$(date -u -d "@$1" +%FT%T)" -v to="$(date -u -d "@$2" +%FT%T)" '$1 >= from && $1 < to' | head -n 5000 |
     while read -r time rest; do echo "$(date -d "$time" +%s.%6N) validator: $rest"; done
 }
@@ -223,11 +227,14 @@ check_package() {
   [ "$name" = tandem-validator ] || fail "the package is $name, not tandem-validator"
   # It is unpacked here and by dpkg, and the installed one is saved.
   need_space "$state" $(($(dpkg-deb --field "$file" Installed-Size) * 4 / 1024 + 50))
-  rm -rf "$state/unpacked"
-  dpkg-deb --extract "$file" "$state/unpacked" || fail 'the package is damaged'
-  dpkg-deb --info "$file" md5sums | (cd "$state/unpacked" && md5sum --check --quiet) || fail 'the package is damaged'
+  rm -rf "$unpacked"
+  mkdir "$unpacked"
+  # Nobody may gain rights from the owners and modes in a package that is not installed.
+  dpkg-deb --fsys-tarfile "$file" | tar -C "$unpacked" --no-same-owner --no-same-permissions -xf - ||
+    fail 'the package is damaged'
+  dpkg-deb --info "$file" md5sums | (cd "$unpacked" && md5sum --check --quiet) || fail 'the package is damaged'
   said=$(apt-get install --simulate --allow-downgrades "$file" 2>&1) || fail "apt cannot install it: $said"
-  "$state/unpacked/usr/bin/validator" --version >/dev/null || fail 'its program does not run on this machine'
+  as_user nobody "$unpacked/usr/bin/validator" --version >/dev/null || fail 'its program does not run on this machine'
   saved_package "$1"
 }
 
@@ -270,7 +277,7 @@ restore_package() {
   systemctl stop tandem-validator
   install_package "$1"
   file=/etc/tandem/validator.toml
-  validator config show --config "$file" >/dev/null 2>&1 || cp -p "$file.before" "$file"
+  as_sol validator config show --config "$file" >/dev/null 2>&1 || copy_as root:sol 640 "$file.before" "$file"
   launch tandem-validator
 }
 
@@ -297,6 +304,6 @@ install_firewall() {
 
 # copy_of_etcd_data FROM TO    without FROM it only removes TO
 copy_of_etcd_data() {
-  rm -rf "${2:?}"
-  [ -z "$1" ] || cp -a "$1" "$2"
+  as_user etcd rm -rf "${2:?}"
+  [ -z "$1" ] || as_user etcd cp -a "$1" "$2"
 }

@@ -3,18 +3,11 @@
 fallback_dir=/etc/tandem-fallback
 fallback_unit=/etc/systemd/system/tandem-fallback.service
 
-# Runs a command as the owner of the file $1, because that user decides what the file makes the command do.
-as_owner_of() {
-  owner=$(stat -c %U "$1")
-  shift
-  (cd / && setpriv --reuid "$owner" --regid "$(id -g "$owner")" --init-groups "$@")
-}
-
 # Runs a subcommand of `validator fallback`, with the validator's configuration unless the service is installed here.
 fallback_cli() {
-  config=$fallback_dir/fallback.toml
-  [ -e "$config" ] || config=/etc/tandem/validator.toml
-  as_owner_of "$config" validator --config "$config" fallback "$@" --identity "${config%/*}/validator-keypair.json"
+  config=/etc/tandem/validator.toml user=sol
+  [ ! -e $fallback_unit ] || config=$fallback_dir/fallback.toml user=$(agave_user $fallback_unit)
+  as_user "$user" validator --config "$config" fallback "$@" --identity "${config%/*}/validator-keypair.json"
 }
 
 fallback_facts() {
@@ -28,27 +21,31 @@ fallback_facts() {
 }
 
 # Prints agave's ledger folder according to the service's configuration in the folder $1.
-agave_ledger() { validator config show --config "$1/fallback.toml" | sed -nE 's/^\S+ +--ledger //p'; }
-agave_user() { sed -n 's/^User=//p' fallback/service; }
+agave_ledger() { sed -n 's/^ledger = "\(.*\)"$/\1/p' "$1/fallback.toml"; }
+agave_user() { sed -n 's/^User=//p' "$1"; }
 
 check_fallback() {
   has_systemd || fail 'the fallback needs systemd'
-  validator fallback status --help >/dev/null 2>&1 ||
+  as_user nobody validator fallback status --help >/dev/null 2>&1 ||
     fail 'the Tandem package is missing here, or too old for a fallback: apt install ./tandem-validator_*.deb'
-  user=$(agave_user) ledger=$(agave_ledger fallback)
+  user=$(agave_user fallback/service) ledger=$(agave_ledger fallback)
   getent passwd "$user" >/dev/null || fail "there is no user $user: name agave's with --agave-user"
   [ -d "$ledger" ] || fail "$ledger is not a folder: name agave's ledger folder with --agave-ledger"
-  setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups test -w "$ledger" ||
-    fail "$user cannot write to $ledger: name agave's user with --agave-user"
+  as_user "$user" test -w "$ledger" || fail "$user cannot write to $ledger: name agave's user with --agave-user"
 }
 
 install_fallback() {
-  user=$(agave_user)
+  user=$(agave_user fallback/service)
   [ -e $fallback_unit ] || mark_as_new tandem-fallback
   install -d -m 755 $fallback_dir
-  for file in fallback/*; do [ "$file" = fallback/service ] || put "$user" 600 "$file" "$fallback_dir/${file##*/}"; done
-  # Unchanged files must follow a new user too.
-  chown "$user:" $fallback_dir/*
+  for file in fallback/*; do
+    case ${file#*/} in
+      service) ;;
+      # systemd reads this file as root.
+      flags) put root 600 "$file" $fallback_dir/flags ;;
+      *) put "$user" 600 "$file" "$fallback_dir/${file#*/}" ;;
+    esac
+  done
   put root 644 fallback/service $fallback_unit
   systemctl daemon-reload
 }
@@ -71,12 +68,10 @@ remove_fallback() {
   systemctl daemon-reload
 }
 
-# agave holds this lock while it runs.
 is_agave_off() {
   [ -d $fallback_dir ] || return 0
-  lock=$(agave_ledger $fallback_dir)/ledger.lock
-  [ "$lock" != /ledger.lock ] || return 1
-  [ ! -e "$lock" ] || as_owner_of $fallback_dir/fallback.toml timeout 5 flock --nonblock --shared "$lock" true
+  ledger=$(agave_ledger $fallback_dir)
+  [ -n "$ledger" ] && ! is_agave_running "$ledger"
 }
 
 # If the drill is interrupted, systemd's watchdog restarts the frozen validator.

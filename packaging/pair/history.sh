@@ -6,6 +6,19 @@ step=$1 identity=$2 ledger=$3 tower=$4
 cd /
 fail() { echo "migrate: $*" >&2; exit 1; }
 
+# Root opens no path that a validator's user could redirect.
+as_owner_of() (
+  owner=$(stat -c %u:%g "$1") && shift &&
+    setsid --wait setpriv --no-new-privs --reuid "${owner%:*}" --regid "${owner#*:}" --clear-groups \
+      env -i PATH="$PATH" "$@"
+)
+in_folder() (cd -P "$1" && shift && as_owner_of . "$@")
+read_history() { in_folder "${file%/*}" cat "$name"; }
+as_sol() {
+  setsid --wait setpriv --no-new-privs --reuid sol --regid sol --init-groups \
+    env -i HOME="$(getent passwd sol | cut -d: -f6)" PATH="$PATH" "$@"
+}
+
 # `~/` in the old flags is the home of the user sol, or else of the user who has logged in.
 full_path() {
   case $1 in
@@ -19,7 +32,7 @@ full_path() {
   esac
 }
 
-# Sets $file to the vote history, or to the tower file if the cluster has never used Alpenglow.
+# Sets $file and $name to the vote history, or to the tower file if the cluster has never used Alpenglow.
 find_history() {
   ledger=$(full_path "$ledger") tower=$(full_path "${tower:-$ledger}")
   for name in "vote_history-$identity.bin" "tower-1_9-$identity.bin"; do
@@ -38,7 +51,8 @@ old_services() {
     while IFS= read -r unit; do
       command=$unit
       for path in $(printf '%s\n' "$unit" | grep -oE '/[^ ;]+' | sort -u); do
-        if [ -f "$path" ] && [ "$(head -c 2 "$path")" = '#!' ]; then command="$command $(cat "$path")"; fi
+        case $path in /usr/* | /bin/* | /sbin/* | /lib/*) set -- ;; *) set -- as_owner_of "$path" ;; esac
+        if [ -f "$path" ] && [ "$("$@" head -c 2 "$path")" = '#!' ]; then command="$command $("$@" cat "$path")"; fi
       done
       case $command in *validator* | *fdctl* | *firedancer*) ;; *) continue ;; esac
       case "$command " in *"$ledger"[!A-Za-z0-9._-]*) ;; *) continue ;; esac
@@ -51,24 +65,20 @@ obstacle() {
   services=$(old_services | xargs)
   if [ -n "$services" ]; then
     echo "its service runs or is enabled. On $(uname -n), run: sudo systemctl disable --now $services"
-  elif [ -e "$ledger/ledger.lock" ] && ! flock --nonblock --shared "$ledger/ledger.lock" true ||
+  elif [ -e "$ledger/ledger.lock" ] && ! in_folder "$ledger" flock --nonblock --shared ledger.lock true ||
     find /proc/[0-9]*/fd -lname "$(realpath "$ledger")/rocksdb/*" -print -quit 2>/dev/null | grep -q .; then
     echo "it runs in $ledger on $(uname -n). Stop it, and whatever would restart it"
   fi
 }
 
-validator_as_sol() {
-  HOME=$(getent passwd sol | cut -d: -f6) setpriv --reuid sol --regid sol --init-groups \
-    validator --config /etc/tandem/validator.toml "$@"
-}
+validator_as_sol() { as_sol validator --config /etc/tandem/validator.toml "$@"; }
 
 # Imports the file on standard input, unless the chain has a newer vote than the file.
 import() {
-  scratch=$(mktemp -d)
-  trap 'rm -rf "$scratch"' EXIT
+  scratch=$(as_sol mktemp -d)
+  trap 'as_sol rm -rf "$scratch"' EXIT
   file=$scratch/history.bin
-  cat >"$file"
-  chown -R sol "$scratch"
+  as_sol tee "$file" >/dev/null
   # A trial import into a scratch store checks the signature, and lets `verify` compare the last vote with the chain.
   for action in "import $file" verify; do
     # shellcheck disable=SC2086 # The action is two words, and mktemp's path has no spaces.
@@ -97,15 +107,15 @@ case $step in
       [ "$(date +%s)" -lt "$end" ] || fail 'the old validator has not stopped within an hour; nothing was changed'
       sleep 0.5
     done ;;
-  read) find_history; cat "$file" ;;
+  read) find_history; read_history ;;
   # The renamed file cannot be mistaken for a current one by the old validator.
   retire)
     find_history
-    if [ -n "$(obstacle)" ] || [ "$(cksum <"$file")" != "$5" ]; then
+    if [ -n "$(obstacle)" ] || [ "$(read_history | cksum)" != "$5" ]; then
       fail 'the old validator has started again, so the pair has not taken over; run migrate again'
     fi
-    mv "$file" "$file.superseded"
-    sync "${file%/*}" ;;
+    in_folder "${file%/*}" mv -T "$name" "$name.superseded"
+    in_folder "${file%/*}" sync . ;;
   ready)
     case $(validator_as_sol monitor --once --output json) in
       *'"role":"ACTIVE"'*) echo active ;;

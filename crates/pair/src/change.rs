@@ -61,6 +61,7 @@ impl<'a> Change<'a> {
         checks::require_whole_edit(&folder)?;
         folder.fit_member_certificates()?;
         folder.update_firewalls(false)?;
+        folder.update_scripts();
         let mut machines = Machines::connect(&folder, |machine| names.is_empty() || names.contains(&machine.name));
         machines.require_all()?;
         machines.lock()?;

@@ -17,6 +17,7 @@ use {
     std::{
         collections::BTreeSet,
         fs::{self, File, TryLockError},
+        os::unix::fs::PermissionsExt,
         path::{Path, PathBuf},
     },
     tandem_env::{exit::Failure, write_durably},
@@ -208,6 +209,18 @@ impl Folder {
         Ok(())
     }
 
+    /// Queues this version of the folder's scripts that run as root. A replaced one stays as `FILE.before`.
+    pub fn update_scripts(&mut self) {
+        let installers = self.current().map(|machine| (format!("{}/install", machine.name), crate::ssh::MACHINE));
+        let scripts: Vec<_> = installers.chain([("history.sh".to_owned(), HISTORY_SCRIPT)]).collect();
+        for (path, script) in scripts {
+            if let Some(before) = self.read(&path).ok().filter(|before| before != script.as_bytes()) {
+                self.write(&format!("{path}.before"), before);
+                self.write(&path, script);
+            }
+        }
+    }
+
     /// Writes the pending file edits to disk in their order, each one durably.
     pub fn commit(&mut self) -> Result<(), Failure> {
         for (path, bytes) in std::mem::take(&mut self.edits) {
@@ -217,8 +230,14 @@ impl Folder {
                     .map_err(|error| Failure::failed(format!("{}: {error}", parent.display())))?;
             }
             match bytes {
-                Some(bytes) => write_durably(&path, &bytes)
-                    .map_err(|error| Failure::caused(tandem_env::exit::Status::Failed, &error))?,
+                Some(bytes) => {
+                    write_durably(&path, &bytes)
+                        .map_err(|error| Failure::caused(tandem_env::exit::Status::Failed, &error))?;
+                    if path.ends_with("install") {
+                        fs::set_permissions(&path, fs::Permissions::from_mode(0o700))
+                            .map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
+                    }
+                }
                 None if path.symlink_metadata().is_err() => {}
                 None => {
                     fs::remove_file(&path).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?
@@ -301,4 +320,5 @@ pub const FIREWALL: &str = "nftables.conf";
 pub const ETCD_SETTINGS: &str = "/etc/default/etcd";
 pub const DATA_DIR: &str = "ETCD_DATA_DIR";
 pub const TOKEN: &str = "ETCD_INITIAL_CLUSTER_TOKEN";
+pub const HISTORY_SCRIPT: &str = include_str!("../../../packaging/pair/history.sh");
 const FILE_BYTES_MAX: u64 = 16 << 20;

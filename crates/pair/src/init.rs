@@ -117,7 +117,7 @@ impl Folder {
             fallback: None,
         };
         for (index, (name, _)) in machines.iter().enumerate() {
-            self.script(&format!("{name}/install"), include_str!("../../../packaging/pair/machine"))?;
+            self.script(&format!("{name}/install"), crate::ssh::MACHINE)?;
             let toml = settings.get(index).map(|settings| validator_toml(answers, index == 0, settings));
             self.text(&format!("{name}/nftables.conf"), &firewall::rules(&hosts, toml.as_deref(), "22"))?;
         }
@@ -132,7 +132,7 @@ impl Folder {
             self.text("primary/wait-for-migration", "While this file exists, install does not start the primary.\n")?;
         }
         self.text("remote.sh", include_str!("../../../packaging/pair/remote.sh"))?;
-        self.text("history.sh", include_str!("../../../packaging/pair/history.sh"))?;
+        self.text("history.sh", crate::folder::HISTORY_SCRIPT)?;
         let program = std::env::current_exe().unwrap_or_else(|_| "validator".into());
         for (name, command) in [("copy", "copy"), ("install", "install"), ("check", "check-machines")] {
             let script =

@@ -160,7 +160,7 @@ const LOGIN: &str = r#"shell='echo tandem-login ready; exec sh -s'
 command -v sudo >/dev/null || { echo 'the user is not root, and sudo is not installed there'; exit 1; }
 exec sudo -k -S -p 'tandem-login password
 ' -- sh -c "$shell" 2>&1"#;
-const MACHINE: &str = include_str!("../../../packaging/pair/machine");
+pub const MACHINE: &str = include_str!("../../../packaging/pair/machine");
 const AGENT: &str = include_str!("../../../packaging/pair/agent.sh");
 const FALLBACK: &str = include_str!("../../../packaging/pair/fallback.sh");
 /// The timeout of a login, during which ssh may prompt at the terminal.

@@ -74,8 +74,8 @@ pub fn check(args: &MachinesArgs, out: &mut Output) -> Result<(), Failure> {
     let mut wrong = Vec::new();
     for remote in Machines::connect(&folder, is_wanted).0.iter_mut().filter(|remote| is_wanted(&remote.machine)) {
         out.line(&format!("{}:", remote.machine.name));
-        let reply =
-            remote.call(&["validator", "--config", "/etc/tandem/validator.toml", "pair", "check"], QUERY_TIMEOUT);
+        let words = ["as_sol", "validator", "--config", "/etc/tandem/validator.toml", "pair", "check"];
+        let reply = remote.call(&words, QUERY_TIMEOUT);
         out.line(reply.as_ref().map_or_else(|failure| &failure.what, |reply| &reply.output));
         if !reply.is_ok_and(|reply| reply.status == 0) {
             wrong.push(remote.machine.name.clone());

@@ -24,7 +24,9 @@ fn logrotate_takes_the_log_away_and_no_vote_is_missed() {
     let book = include_str!("../../../../docs/book/src/service.md");
     let recipe = book.split("```text\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let (log, signal) = (bench.path("validator.log"), format!("kill -s USR1 {}", node.pid().unwrap()));
+    assert_eq!(recipe, include_str!("../../../../packaging/tandem-validator.logrotate"));
     let recipe = recipe
+        .replace("su sol sol", "")
         .replace("/var/lib/tandem/validator.log", &log.display().to_string())
         .replace("systemctl kill -s USR1 tandem-validator.service", &signal);
     assert!(recipe.contains(&signal) && recipe.contains("rotate 7"), "{recipe}");
