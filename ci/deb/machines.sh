@@ -33,6 +33,24 @@ export SSH="ssh -F none -i $work/key -o UserKnownHostsFile=$work/known_hosts -o 
 as_operator() { $SSH "ubuntu@10.0.0.$1" "$2"; }
 on() { as_operator "$1" "sudo sh -c ${2@Q}"; }
 
+# Prints the ports of machine $2 that answer machine $1 when it shows its certificate $3.pem.
+open_ports() {
+  local port stem=$work/${machines[$1]}/etc/$3
+  for port in 2379 2380 10000; do
+    ip netns exec "${machines[$1]}" curl -s --noproxy '*' --insecure --http1.1 --max-time 10 -o /dev/null \
+      --cert "$stem.pem" --key "$stem-key.pem" "https://10.0.0.$2:$port/version" && echo "$port"
+  done | xargs
+}
+# opens MACHINE TARGET CERTIFICATE PORTS    fails unless exactly these ports answer, with the firewall out of the way
+opens() {
+  local found
+  on "$2" "nft insert rule inet tandem input ip saddr 10.0.0.$1 accept 2>/dev/null || true"
+  found=$(open_ports "$@" || true)
+  on "$2" '! nft list table inet tandem >/dev/null 2>&1 || nft --file /etc/nftables.conf'
+  [[ $found == "$4" ]] || fail "$3.pem of machine $1 opens [$found] on machine $2, instead of [$4]"
+  say "$3.pem of machine $1 opens [$found] on machine $2"
+}
+
 ip link set lo up
 ip link add wire type bridge
 ip addr add 10.0.0.4/24 dev wire

@@ -220,10 +220,15 @@ replacements() {
   free 'replace the third machine' typed replace 'validator pair replace' 's/primary/third/'
   [[ $(both_runs) == "$runs" ]] || fail 'a validator was restarted for a new etcd member'
   on 5 'nft list table inet tandem' >/dev/null || fail 'the new machine has no firewall'
+  opens 3 2 etcd/member ''
+  opens 5 2 etcd/member 2380
   power_off 3
   spare 6
   validator pair handover --to primary
   free 'replace the primary, which votes' typed replace 'validator pair replace' 's/0\.5/0.6/'
+  opens 1 2 tandem/validator ''
+  opens 1 6 etcd/member ''
+  opens 6 2 tandem/validator '2379 10000'
   power_off 1
   spare 7
   free 'replace the secondary, killed at each step' \
@@ -329,6 +334,7 @@ fallback() {
   refused 'cannot write' validator pair apply --fallback 10.0.0.11 || fail "another user than agave's was accepted"
   typed agave 'validator pair apply --fallback' 's/10\.0\.0\.[0-9]*/10.0.0.11/' || fail 'installing the fallback'
   until_true 600 'agave could take over' is_fallback_ready
+  opens 11 "$(number_of primary)" tandem-fallback/validator 2379
   # A pause of 2 s is ten slots.
   costs 0 10 'leave for agave' validator pair leave
   validator pair status || fail 'the verdict is red while agave votes'

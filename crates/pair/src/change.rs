@@ -88,6 +88,25 @@ impl<'a> Change<'a> {
         })
     }
 
+    /// Gives an older pair the names that guard its ports, unless that would stop this change.
+    pub fn guard_ports(&mut self) -> Result<(), Failure> {
+        if !self.folder.lacks_machine_names() {
+            return Ok(());
+        }
+        let members = self.survey.state(&self.machines).members.unwrap_or_default();
+        if members.len() < 3 || members.iter().any(|member| !member.is_up) || self.folder.issuer().is_err() {
+            self.out.warn(
+                "etcd's peer port and the pair's port still admit replaced machines; `validator pair apply` ends that \
+                 when all three members run and the folder has the authority's key",
+            );
+            return Ok(());
+        }
+        self.folder.rotate_machine_names()?;
+        self.machines.0.iter_mut().zip(&self.folder.machines).for_each(|(remote, it)| remote.machine = it.clone());
+        self.survey.files = Survey::new(&self.folder, &self.machines, self.survey.scope)?.files;
+        Ok(())
+    }
+
     /// Prints the rollout plan and validates each machine's new configuration, then runs the plan unless `is_dry_run`.
     pub fn run(&mut self, is_dry_run: bool) -> Result<(), Failure> {
         self.check_machines()?;

@@ -7,7 +7,7 @@ mod fallback;
 #[cfg(test)]
 mod tests;
 
-pub use fallback::FALLBACK_DIR;
+pub use {certificates::DOMAIN, fallback::FALLBACK_DIR};
 
 use {
     crate::{
@@ -129,7 +129,8 @@ impl Folder {
     /// Returns the files in the pair's configuration folder that are to be installed on `machine`.
     pub fn files(&self, machine: &Machine) -> Result<Vec<MachineFile>, Failure> {
         let own = Path::new(&machine.name);
-        let mut sources: BTreeSet<String> = ["sysctl.conf", "wait-for-migration", FIREWALL].map(String::from).into();
+        let mut sources: BTreeSet<String> =
+            ["sysctl.conf", "wait-for-migration", FIREWALL, PAIR_PORT].map(String::from).into();
         for part in ["etcd", "tandem"] {
             let stored = fs::read_dir(self.dir.join(own).join(part)).into_iter().flatten().flatten();
             let edited = self.edits.iter().filter(|(path, _)| path.parent() == Some(&own.join(part)));
@@ -298,7 +299,7 @@ impl Machine {
 impl MachineFile {
     /// Returns where the file is installed, if it belongs to etcd, the validator or the fallback.
     pub fn target(&self) -> Option<String> {
-        match self.source.split_once('/')? {
+        match self.source.split_once('/').or((self.source == PAIR_PORT).then_some(("", PAIR_PORT)))? {
             ("etcd", "default") => Some(ETCD_SETTINGS.to_owned()),
             ("etcd", name) => name.ends_with(".pem").then(|| format!("/etc/etcd/{name}")),
             ("fallback", "service") => Some("/etc/systemd/system/tandem-fallback.service".to_owned()),
@@ -319,6 +320,9 @@ pub const RESCUE: &str = "rescue.json";
 pub const FIREWALL: &str = "nftables.conf";
 pub const ETCD_SETTINGS: &str = "/etc/default/etcd";
 pub const DATA_DIR: &str = "ETCD_DATA_DIR";
+pub const PEER_NAME: &str = "ETCD_PEER_CERT_ALLOWED_HOSTNAME";
+/// The file with the name that the pair's port demands. It is installed after both validators' certificates.
+pub const PAIR_PORT: &str = tandem_etcd::PairTls::NAME_FILE;
 pub const TOKEN: &str = "ETCD_INITIAL_CLUSTER_TOKEN";
 pub const HISTORY_SCRIPT: &str = include_str!("../../../packaging/pair/history.sh");
 const FILE_BYTES_MAX: u64 = 16 << 20;

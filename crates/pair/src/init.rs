@@ -71,7 +71,7 @@ pub fn create(
     let hosts: Vec<&str> = answers.machines().iter().map(|(_, host)| *host).collect();
     let timing = matches!(answers.etcd, Etcd::New { .. }).then(|| Timing::choose(args.round_trip, &hosts, &unfinished));
     let written = Folder { at: unfinished.clone(), check }.write(&answers, &settings, timing.as_ref());
-    let written = written.and_then(|()| add_fallback(&unfinished, args));
+    let written = written.and_then(|()| complete(&unfinished, args));
     let finished = written.and_then(|()| fs::rename(&unfinished, &args.dir).map_err(|error| named(&args.dir, &error)));
     if finished.is_err() {
         let _the_first_error_is_reported = fs::remove_dir_all(&unfinished);
@@ -85,11 +85,12 @@ pub fn create(
         .join("\n"))
 }
 
-fn add_fallback(dir: &Path, args: &PairInitArgs) -> Result<(), Failure> {
-    if args.fallback.fallback.is_none() {
-        return Ok(());
-    }
+/// Makes the edits that `validator pair apply` can also make to an existing pair.
+fn complete(dir: &Path, args: &PairInitArgs) -> Result<(), Failure> {
     let mut folder = crate::folder::Folder::open(dir)?;
+    if folder.lacks_machine_names() {
+        folder.rotate_machine_names()?;
+    }
     folder.add_fallback(&args.fallback)?;
     folder.update_firewalls(false)?;
     folder.commit()

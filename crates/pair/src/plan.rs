@@ -80,6 +80,8 @@ pub struct Validator {
     /// The changed settings that the running validator can reload without a restart.
     pub reloadable: Vec<String>,
     pub needs_package: bool,
+    /// Whether the pair's port does not demand the current name of the validators' certificates yet.
+    pub admits_departed: bool,
     pub role: Role,
     /// Whether the vote store names this machine as the identity's latest owner.
     pub is_last_owner: bool,
@@ -145,6 +147,7 @@ pub enum Step {
     RestartValidator(usize),
     HandOver(usize),
     RetireValidator(usize),
+    GuardPairPort(usize),
     InstallFallback(usize),
     /// Starts or restarts the fallback service, which is harmless at any moment.
     StartFallback(usize),
@@ -181,6 +184,7 @@ impl State {
             self.update_validators(),
             self.retire_validator(),
             self.clean_etcd(),
+            self.guard_pair_port(),
             self.await_health(),
         ];
         let rank = |next: &Decision| match next {
@@ -238,6 +242,7 @@ impl State {
             Step::RestartValidator(_) => ("restart the validator", validator(|it| &it.pending)),
             Step::HandOver(_) => ("take over the identity", None),
             Step::RetireValidator(_) => ("stop and disable the validator", None),
+            Step::GuardPairPort(_) => ("let the pair's port admit only the current validators", None),
             Step::InstallFallback(_) => {
                 ("install the fallback's files", machine.and_then(|it| Some(it.fallback.as_ref()?.files.join(", "))))
             }
@@ -290,7 +295,7 @@ impl Step {
                 Some(at)
             }
             RetireEtcd(at) | InstallFiles(at) | InstallPackage(at) | StartValidator(at) | Reload(at) => Some(at),
-            RestartValidator(at) | HandOver(at) | RetireValidator(at) => Some(at),
+            RestartValidator(at) | HandOver(at) | RetireValidator(at) | GuardPairPort(at) => Some(at),
             InstallFallback(at) | StartFallback(at) | RemoveFallback(at) => Some(at),
             RemoveMember(_) => None,
         }

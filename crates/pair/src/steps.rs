@@ -4,7 +4,7 @@ use {
     crate::{
         change::{Change, Package},
         firewall,
-        folder::{DATA_DIR, RETIRED},
+        folder::{DATA_DIR, DOMAIN, PEER_NAME, RETIRED},
         machines::Remote,
         plan::{Role, Step},
         survey,
@@ -15,7 +15,7 @@ use {
     },
     tandem_coordination::hints::FilesRecord,
     tandem_env::exit::{Failure, Status},
-    tandem_etcd::{MemberChange, MemberView},
+    tandem_etcd::{Certificate, MemberChange, MemberView},
     tandem_fence::{
         keys,
         kv::{Kv, Op, Txn},
@@ -63,6 +63,11 @@ impl Change<'_> {
             Step::RestartValidator(index) => self.start(step, index, &["restart_validator"]),
             Step::HandOver(index) => self.hand_over(index),
             Step::RetireValidator(index) => self.call(index, &["retire", "tandem-validator"]).map(drop),
+            Step::GuardPairPort(index) => {
+                // The relay reconnects with the new certificates.
+                self.machines.await_gap();
+                self.call(index, &["staged", "guard_pair_port"]).map(drop)
+            }
             Step::InstallFallback(index) => self.call(index, &["staged", "install_fallback"]).map(drop),
             Step::StartFallback(index) => {
                 self.has_started_fallback = true;
@@ -160,7 +165,19 @@ impl Change<'_> {
         };
         let cluster: Vec<String> = self.machines.view().iter().flat_map(|view| &view.members).map(entry).collect();
         let cluster = format!("ETCD_INITIAL_CLUSTER={}", cluster.join(","));
-        self.call(index, &["start_etcd", &cluster, "ETCD_INITIAL_CLUSTER_STATE=existing"]).map(drop)
+        // The others may lack the new name, so this member demands it only from its next restart on.
+        let name = self.shared_peer_name().filter(|_| !machine.setting(PEER_NAME).is_empty());
+        let name = format!("{PEER_NAME}={}", name.unwrap_or_default());
+        self.call(index, &["start_etcd", &cluster, "ETCD_INITIAL_CLUSTER_STATE=existing", &name]).map(drop)
+    }
+
+    /// Returns the newest name for etcd's peer port that the certificates of all running members have.
+    fn shared_peer_name(&self) -> Option<String> {
+        let running = self.machines.0.iter().filter(|it| it.view.is_some()).filter_map(|it| it.facts.as_ref());
+        let names =
+            running.filter_map(|it| Some(Certificate::from_pem(it.text("/etc/etcd/member.pem").as_bytes())?.names));
+        let shared = names.reduce(|shared, own| shared.into_iter().filter(|name| own.contains(name)).collect())?;
+        shared.into_iter().rfind(|name| name.ends_with(DOMAIN))
     }
 
     /// Promotes a machine's etcd learner. One that does not catch up is removed, so that a retry starts afresh.
@@ -246,7 +263,7 @@ impl Change<'_> {
         }
         for old in self.folder.machines.iter().filter(|machine| machine.is_retired && !machine.is_lost) {
             let keys = if old.has_validator { " Wipe it, because it still has the identity's key." } else { "" };
-            self.out.line(&format!("{} is no longer part of the pair, and etcd refuses it.{keys}", old.place));
+            self.out.line(&format!("{} is no longer part of the pair, which refuses it.{keys}", old.place));
         }
         self.folder.replace(RETIRED, None);
         self.folder.commit()

@@ -3,7 +3,7 @@
 use {
     crate::{
         facts::{Facts, Unit},
-        folder::{DATA_DIR, ETCD_SETTINGS, FALLBACK_DIR, Folder, MachineFile},
+        folder::{DATA_DIR, ETCD_SETTINGS, FALLBACK_DIR, Folder, MachineFile, PAIR_PORT},
         machines::{Machines, Remote},
         plan::{Etcd, Fallback, Machine, Member, Role, Scope, Service, State, Validator, Votes},
         text,
@@ -123,7 +123,8 @@ impl Survey {
         let is_known = |name: &str| can_reload && (name == "validator.toml" || name.starts_with("authorized-voter-"));
         let is_copy = |name: &str| name.ends_with(".before") || name.ends_with(".new") || name.contains(".saved-");
         let others = files.iter().filter(|name| *name != "validator.toml").chain(&facts.validator.newer);
-        pending.extend(others.filter(|name| !name.ends_with(".pem") && !is_copy(name) && !is_known(name)).cloned());
+        let is_read_again = |name: &str| name.ends_with(".pem") || name == PAIR_PORT;
+        pending.extend(others.filter(|name| !is_read_again(name) && !is_copy(name) && !is_known(name)).cloned());
 
         let is_running = facts.validator.is_running || facts.report.is_some();
         let is_new = !facts.digests.contains_key(CONFIGURATION);
@@ -133,6 +134,7 @@ impl Survey {
             pending: pending.into_iter().filter(|_| is_running).collect(),
             reloadable: reloadable.into_iter().collect(),
             needs_package: self.package.is_some() && self.package != facts.package && !remote.machine.is_retired,
+            admits_departed: self.changed(index, facts).any(|(_, file)| file.source == PAIR_PORT),
             // Under the fallback's seal an owner is fenced, and steps down or is restarted by its watchdog.
             role: Some(role(facts))
                 .filter(|it| *it != Role::Owner || !machines.is_with_agave())

@@ -210,7 +210,7 @@ async fn accept(listener: TcpListener, tls: PairTls, archives: Files, relay: Opt
     }
 }
 
-/// Accepts a TLS client whose certificate comes from the failover pair's certificate authority.
+/// Accepts a TLS client whose certificate shows that it belongs to the pair.
 async fn shake_hands(stream: TcpStream, tls: &PairTls, offers_relay: bool) -> Result<TlsStream<TcpStream>, String> {
     let mut config = Arc::unwrap_or_clone(tls.server().map_err(|error| error.to_string())?);
     if offers_relay {

@@ -67,7 +67,11 @@ impl Connections {
         let subscriber = self.link.handshake(&mut stream).await?;
         self.peer_seen.notify_one();
         tokio::spawn(async move {
-            let reason = self.link.serve(subscriber, stream).await;
+            let departure = self.tls.departure(stream.get_ref().1);
+            let reason = tokio::select! {
+                reason = self.link.serve(subscriber, stream) => reason,
+                reason = departure => reason,
+            };
             tracing::debug!("a relay subscription has ended: {reason}");
         });
         Ok(())
@@ -109,7 +113,14 @@ impl Connections {
             tracing::info!(%address, "the relay from the other machine of the pair is connected");
             self.subscribed.fetch_add(1, Relaxed);
             self.publish(None);
-            let (connected_at, error) = (Instant::now(), self.link.subscribe(peer, stream).await);
+            let (connected_at, departure) = (Instant::now(), self.tls.departure(stream.get_ref().1));
+            let error = tokio::select! {
+                error = self.link.subscribe(peer, stream) => error,
+                error = departure => {
+                    self.link.report(peer, false);
+                    error
+                }
+            };
             self.subscribed.fetch_sub(1, Relaxed);
             self.publish(Some(format!("{address}: {error}")));
             tracing::info!(%address, "the relay from the other machine of the pair is disconnected: {error}");

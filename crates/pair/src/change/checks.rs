@@ -4,7 +4,8 @@ use {
     super::Change,
     crate::{
         facts::Facts,
-        folder::{ETCD_SETTINGS, FALLBACK_DIR, Folder, Machine, TOKEN},
+        folder::{ETCD_SETTINGS, FALLBACK_DIR, Folder, Machine, PEER_NAME, TOKEN},
+        machines::Remote,
         plan::Scope,
         survey::CONFIGURATION,
         text,
@@ -63,6 +64,9 @@ impl Change<'_> {
             };
             let has_other_authority = facts.has_etcd_data && is_changed("/etc/etcd/etcd-ca.pem");
             let has_other_part = remote.view.is_some() && differs("ETCD_NAME");
+            let has_new_names = facts.has_etcd_data
+                && installed.get(PEER_NAME).map_or("", String::as_str) != machine.setting(PEER_NAME);
+            let is_left_out = |it: &Remote| it.machine.etcd.is_some() && it.facts.is_none() && it.view.is_some();
             if machine.is_retired {
                 if is_foreign || differs("ETCD_NAME") {
                     self.machines.0[index].disconnect();
@@ -86,6 +90,9 @@ impl Change<'_> {
                 self.survey.scope = Scope::Reinstall;
                 self.out
                     .warn("these machines were set up from another folder; all etcd members restart, and votes pause");
+            } else if has_new_names && self.machines.0.iter().any(is_left_out) {
+                return Err(Failure::refused(format!("the {label} would refuse the other machines' old certificates"))
+                    .remedy("run `validator pair apply`, which changes all of them"));
             }
         }
         Ok(())

@@ -1,7 +1,11 @@
 //! Issues and renews the TLS certificates of etcd and the validators in a failover pair's configuration folder.
+//!
+//! One rule guards etcd's two ports and the pair's port: a certificate must have that port's current name. When a
+//! machine leaves, the others get certificates with new names besides the old ones, and only then do the ports demand
+//! them. A revocation list is not used, as it could miss a since-renewed certificate.
 
 use {
-    super::{Folder, Machine},
+    super::{Folder, Machine, PAIR_PORT, PEER_NAME},
     crate::{
         certs::{AUTHORITY, Issuer},
         text,
@@ -34,34 +38,65 @@ impl Folder {
                 _ => name.eq_ignore_ascii_case(host.trim_end_matches('.')) || name == host || name.starts_with("*."),
             };
             if !self.certificate(&stem)?.names.iter().any(is_host) {
-                let names = [host, "localhost", "127.0.0.1"].map(str::to_owned).to_vec();
-                self.reissue(&self.issuer()?, &stem, |_| names)?;
+                let hosts = [host, "localhost", "127.0.0.1"].map(str::to_owned).into_iter();
+                let names = |old: Vec<String>| hosts.chain(old.into_iter().filter(|it| it.ends_with(DOMAIN))).collect();
+                self.reissue(&self.issuer()?, &stem, names)?;
             }
         }
         Ok(())
     }
 
     /// Makes etcd reject all client certificates issued so far, from its next restart on.
-    ///
-    /// etcd admits only clients whose certificate has a configured host name. This picks a new name, and reissues the
-    /// clients' certificates with it. A revocation list is not used, as it could miss a since-renewed certificate.
     pub fn rotate_client_name(&mut self) -> Result<(), Failure> {
-        let (issuer, name) =
-            (self.issuer()?, format!("validator-{:.8}.tandem.invalid", random_instance_id().to_string()));
-        let machines: Vec<Machine> = self.current().cloned().collect();
-        for stem in self.stems(&CLIENTS) {
+        let name = self.add_name("validator-", &CLIENTS)?;
+        self.set_on_members("ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", &name)
+    }
+
+    /// Makes etcd's peer port and the pair's port reject all certificates issued so far.
+    pub fn rotate_machine_names(&mut self) -> Result<(), Failure> {
+        // etcd refuses to start with both settings.
+        if self.current().all(|machine| machine.setting("ETCD_PEER_CERT_ALLOWED_CN").is_empty()) {
+            let name = self.add_name("member-", &["etcd/member"])?;
+            self.set_on_members(PEER_NAME, &name)?;
+        }
+        let name = self.add_name(PAIR_PREFIX, &["tandem/validator"])?;
+        self.pair_port_files().iter().for_each(|path| self.write(path, format!("{name}\n")));
+        self.read_machines()
+    }
+
+    /// Leaves `rotate_machine_names` to the first change at which etcd's members can restart.
+    pub fn postpone_machine_names(&mut self) {
+        self.pair_port_files().iter().for_each(|path| self.replace(path, None));
+    }
+
+    /// Returns true if the pair has its own etcd, and `rotate_machine_names` was postponed or has never run.
+    pub fn lacks_machine_names(&self) -> bool {
+        self.current().any(|it| it.etcd.is_some()) && !self.pair_port_files().iter().all(|path| self.has(path))
+    }
+
+    fn pair_port_files(&self) -> Vec<String> {
+        self.current().filter(|it| it.has_validator).map(|it| format!("{}/{PAIR_PORT}", it.name)).collect()
+    }
+
+    /// Reissues the certificates of these kinds with a new random name, and returns that.
+    fn add_name(&mut self, prefix: &str, kinds: &[&str]) -> Result<String, Failure> {
+        let (issuer, name) = (self.issuer()?, format!("{prefix}{:.8}{DOMAIN}", random_instance_id().to_string()));
+        for stem in self.stems(kinds) {
             self.reissue(&issuer, &stem, |names| names.into_iter().chain([name.clone()]).collect())?;
         }
-        machines.iter().filter(|machine| machine.etcd.is_some()).try_for_each(|machine| {
-            self.edit(&format!("{}/etcd/default", machine.name), |settings| {
-                text::set_variable(settings, "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME", &name)
-            })
-        })
+        Ok(name)
+    }
+
+    fn set_on_members(&mut self, variable: &str, value: &str) -> Result<(), Failure> {
+        let members = self.current().filter(|machine| machine.etcd.is_some());
+        let paths: Vec<String> = members.map(|machine| format!("{}/etcd/default", machine.name)).collect();
+        paths.iter().try_for_each(|path| self.edit(path, |settings| text::set_variable(settings, variable, value)))
     }
 
     /// Issues a certificate for the fallback, with the names by which etcd admits the primary.
     pub(super) fn issue_client_certificate(&mut self, stem: &str) -> Result<(), Failure> {
         let mut model = self.certificate(&format!("{}/tandem/validator", self.primary()?.name))?;
+        model.names.retain(|name| !name.starts_with(PAIR_PREFIX));
         model.common_name = Some("fallback".to_owned());
         self.issue(&self.issuer()?, stem, &model)
     }
@@ -72,7 +107,8 @@ impl Folder {
         stems.filter(|stem| self.has(&format!("{stem}.pem"))).collect()
     }
 
-    fn issuer(&self) -> Result<Issuer, Failure> {
+    /// Loads the pair's certificate authority.
+    pub fn issuer(&self) -> Result<Issuer, Failure> {
         if self.current().all(|machine| machine.etcd.is_none()) {
             return Err(Failure::refused("this pair uses an etcd of your own, whose certificates Tandem cannot issue")
                 .remedy("put the new files into the pair's folder, and run `validator pair apply`"));
@@ -110,5 +146,8 @@ impl Folder {
 }
 
 const CLIENTS: [&str; 2] = ["tandem/validator", "fallback/validator"];
+/// The end of each name that admits a certificate to a port.
+pub const DOMAIN: &str = ".tandem.invalid";
+const PAIR_PREFIX: &str = "pair-";
 const DAYS: u32 = 365;
 const AUTHORITY_DAYS: u32 = 3_650;

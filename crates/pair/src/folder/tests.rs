@@ -94,3 +94,28 @@ fn a_fallback_that_cannot_work_is_refused() {
         assert!(refused.contains(why), "{refused}");
     }
 }
+
+#[test]
+fn each_certificate_opens_only_its_own_ports_and_none_after_its_machine_has_left() {
+    let (_dir, mut folder) = init("--fallback 192.0.2.9").unwrap();
+    let read = |folder: &Folder| {
+        ["primary/tandem/validator", "third/etcd/member", "fallback/fallback/validator"]
+            .map(|stem| folder.text(&format!("{stem}.pem")).unwrap())
+    };
+    // The ports are those of etcd's clients, of etcd's peers and of the pair.
+    let open_ports = |folder: &Folder, certificate: &String| {
+        let names = Certificate::from_pem(certificate.as_bytes()).unwrap().names;
+        let has = |name: &str| names.iter().any(|own| own == name.trim());
+        let (peers, pair) = (folder.machines[1].setting(PEER_NAME), folder.text("secondary/pair-port").unwrap());
+        [is_admitted(folder, certificate), has(peers), has(&pair)]
+    };
+    let (before, old) = (Folder::open(&folder.dir).unwrap(), read(&folder));
+    folder.edit("third/etcd/default", |text| text::replace_host(text, "192.0.2.3", "192.0.2.5")).unwrap();
+    folder.rotate_client_name().and_then(|()| folder.rotate_machine_names()).unwrap();
+    folder.fit_member_certificates().and_then(|()| folder.renew_certificates()).unwrap();
+    for ports in [&before, &folder] {
+        let found = read(&folder).map(|certificate| open_ports(ports, &certificate));
+        assert_eq!(found, [[true, false, true], [false, true, false], [true, false, false]]);
+    }
+    assert_eq!(old.map(|certificate| open_ports(&folder, &certificate)), [[false; 3]; 3]);
+}

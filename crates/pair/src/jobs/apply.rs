@@ -39,6 +39,7 @@ pub fn apply(
         change.machines.0[index].run(&["true"])?;
     }
     change.installs_firewall = installs_firewall;
+    change.guard_ports()?;
     change.run(args.dry_run)
 }
 
@@ -51,6 +52,7 @@ pub fn upgrade(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(), F
         return Err(unreadable(&"this is not a Debian package").remedy("scripts/package builds one"));
     }
     let mut change = Change::begin(Folder::lock(&args.folder.dir)?, &[], Scope::Apply, out)?;
+    change.guard_ports()?;
     change.survey.is_package_for_fallback = true;
     for index in validators(&change).into_iter().chain(reached_fallback(&change)) {
         let remote = &mut change.machines.0[index];

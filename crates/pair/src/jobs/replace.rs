@@ -73,6 +73,11 @@ fn edit(folder: &mut Folder, old: &Machine, place: &str, host: &str) -> Result<(
     if old.has_validator && !old.is_lost {
         folder.rotate_client_name()?;
     }
+    if !old.is_lost && folder.current().any(|machine| machine.is_lost) {
+        folder.postpone_machine_names();
+    } else if !old.is_lost {
+        folder.rotate_machine_names()?;
+    }
     // Two validators must not show the same key in gossip.
     let standby_key = format!("{name}/tandem/secondary-validator-keypair.json");
     if folder.has(&standby_key) {

@@ -2,7 +2,7 @@
 
 use {
     crate::{
-        folder::{Folder, RESCUE, RETIRED},
+        folder::{Folder, PAIR_PORT, RESCUE, RETIRED},
         machines::{Machines, Remote},
         output::Output,
         plan::{self, Scope, Service},
@@ -158,6 +158,7 @@ fn row(remote: &Remote, machine: &plan::Machine) -> Row {
             .flat_map(|it| &it.files)
             .chain(validators.clone().flat_map(|it| &it.files))
             .cloned()
+            .chain(validators.clone().filter(|it| it.admits_departed).map(|_| PAIR_PORT.to_owned()))
             .collect(),
         pending: validators.flat_map(|it| it.pending.iter().chain(&it.reloadable)).chain(of_etcd).cloned().collect(),
         unsaved_voters: remote.changes.iter().flat_map(|changes| changes.unsaved_voters.clone()).collect(),

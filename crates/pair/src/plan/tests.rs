@@ -12,6 +12,7 @@ fn healthy() -> State {
         files: vec![],
         pending: vec![],
         reloadable: vec![],
+        admits_departed: false,
         needs_package: false,
         is_last_owner: role == Role::Owner,
         role,
@@ -61,9 +62,10 @@ fn replace(state: &mut State, index: usize, is_alive: bool) {
     let member = member(state, index);
     (member.machine, member.is_replaced, member.is_up) = (Some(3), true, member.is_up && is_alive);
     for other in 0..3 {
-        (etcd(state, other).files, etcd(state, other).pending) = (words(true), words(index < 2));
+        (etcd(state, other).files, etcd(state, other).pending) = (words(true), words(true));
         if let Some(validator) = &mut state.machines[other].validator {
             (validator.files, validator.reloadable) = (words(true), words(true));
+            validator.admits_departed = true;
         }
     }
     (etcd(state, index).service, etcd(state, index).has_data) = (Service::Stopped, false);
@@ -229,6 +231,18 @@ fn assert_harmless(before: &State, step: Step, after: &State) {
     assert!(2 * voters.iter().filter(|member| member.is_up).count() > voters.len(), "{step:?} costs the quorum");
     let owners = |state: &State| state.machines.iter().flat_map(|it| &it.validator).filter(|it| it.is_owner()).count();
     assert!(owners(after) >= owners(before) && owners(after) <= 1, "{step:?} costs the votes");
+    // A port that demands a new name refuses every machine that lacks its new certificate.
+    for machine in &before.machines {
+        let is_left_behind = |files: &[String], service| match machine.is_retired {
+            true => service == Service::Running,
+            false => !files.is_empty(),
+        };
+        match (step, &machine.etcd, &machine.validator) {
+            (Step::RestartEtcd(_), Some(it), _) if !machine.is_retired => assert!(it.files.is_empty()),
+            (Step::GuardPairPort(_), _, Some(it)) => assert!(!is_left_behind(&it.files, it.service)),
+            _ => {}
+        }
+    }
     let Some(it) = step.machine().and_then(|index| before.machines[index].validator.as_ref()) else { return };
     match step {
         Step::HandOver(_) => assert!(it.role == Role::Ready && it.pending.is_empty() && !it.needs_package),
@@ -269,7 +283,7 @@ proptest! {
         }
         if end == Decision::Done && state.scope == Scope::Apply {
             for (_, it) in state.own_validators() {
-                prop_assert!(it.files.is_empty() && !it.needs_package && !state.is_outdated(it));
+                prop_assert!(it.files.is_empty() && !it.needs_package && !state.is_outdated(it) && !it.admits_departed);
             }
             for it in own().flat_map(|machine| &machine.etcd) {
                 prop_assert!(it.files.is_empty() && (it.pending.is_empty() || it.service == Service::Disabled));

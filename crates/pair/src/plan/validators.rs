@@ -79,6 +79,12 @@ impl State {
         Some(Decision::Do(Step::RetireValidator(index)))
     }
 
+    /// Plans the new name of the pair's port. It comes after the last handover, which needs the old machine's relay.
+    pub(super) fn guard_pair_port(&self) -> Option<Decision> {
+        let (index, _) = self.own_validators().find(|(_, validator)| validator.admits_departed)?;
+        self.are_validators_prepared().then_some(Decision::Do(Step::GuardPairPort(index)))
+    }
+
     /// Decides to wait until etcd and the validators have started and votes land, before the command may finish.
     pub(super) fn await_health(&self) -> Option<Decision> {
         if self.scope != Scope::Apply {
@@ -154,6 +160,7 @@ impl State {
                 (validator.service, validator.role) = (Service::Running, Role::Starting("it is starting".to_owned()));
                 (validator.pending, validator.reloadable) = (Vec::new(), Vec::new());
             }
+            Step::GuardPairPort(_) => validator.admits_departed = false,
             Step::Reload(_) => validator.reloadable.clear(),
             Step::HandOver(_) => (validator.role, validator.is_last_owner) = (Role::Owner, true),
             Step::RetireValidator(_) => validator.service = Service::Disabled,

@@ -106,7 +106,8 @@ impl RelayLink {
         if is_configured { Ok(()) } else { Err(io::Error::other("this machine serves another vote account")) }
     }
 
-    fn report(&self, peer: InstanceId, is_up: bool) {
+    /// Tells the role stage whether the relay from `peer` works.
+    pub fn report(&self, peer: InstanceId, is_up: bool) {
         self.out.role.offer(RoleInput::Failover(FailoverInput::Link { peer, is_up }));
     }
 
