@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # The functions that `validator pair` calls on a machine, as root, after it has sent this file and `machine` to a shell.
 # They need only a Debian base system, so they also work on the third machine and beside an older Tandem.
-: "${state:?}"
+: "${state:?}" "${etcd_sandbox:?}"
 # A package is unpacked outside $state, because other users than root try its program.
 stage='' has_lock='' unpacked=$state.unpacked
 clean_up() {
@@ -94,7 +94,7 @@ facts() {
   set +e
   has_systemd && echo 'systemd yes'
   [ -d "$1/member/wal" ] && echo 'etcd-data yes'
-  sha256sum /etc/tandem/* /etc/default/etcd /etc/nftables.conf 2>/dev/null | sed 's/^/digest /'
+  sha256sum /etc/tandem/* /etc/default/etcd "$etcd_sandbox" /etc/nftables.conf 2>/dev/null | sed 's/^/digest /'
   as_user etcd sha256sum /etc/etcd/*.pem 2>/dev/null | sed -n 's,^[0-9a-f]*  /etc/etcd/,digest &,p'
   echo "text /etc/etcd/member.pem $(as_user etcd cat /etc/etcd/member.pem 2>/dev/null | base64 -w 0)"
   sed 's/^/recorded /' "$state/installed" 2>/dev/null
@@ -102,7 +102,7 @@ facts() {
     /etc/nftables.conf; do
     [ -f "$file" ] && echo "text $file $(base64 -w 0 "$file")"
   done
-  unit_facts etcd /etc/etcd/etcd-ca.pem
+  unit_facts etcd /etc/etcd/etcd-ca.pem "$etcd_sandbox"
   unit_facts tandem-validator /etc/tandem
   echo "package $(installed_package)"
   fallback_facts

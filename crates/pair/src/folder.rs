@@ -301,6 +301,7 @@ impl MachineFile {
     pub fn target(&self) -> Option<String> {
         match self.source.split_once('/').or((self.source == PAIR_PORT).then_some(("", PAIR_PORT)))? {
             ("etcd", "default") => Some(ETCD_SETTINGS.to_owned()),
+            ("etcd", SANDBOX) => Some(format!("/etc/systemd/system/etcd.service.d/{SANDBOX}")),
             ("etcd", name) => name.ends_with(".pem").then(|| format!("/etc/etcd/{name}")),
             ("fallback", "service") => Some("/etc/systemd/system/tandem-fallback.service".to_owned()),
             ("fallback", name) => Some(format!("{FALLBACK_DIR}/{name}")),
@@ -319,6 +320,8 @@ pub const LOST: &str = "lost";
 pub const RESCUE: &str = "rescue.json";
 pub const FIREWALL: &str = "nftables.conf";
 pub const ETCD_SETTINGS: &str = "/etc/default/etcd";
+/// The drop-in that confines etcd's service.
+pub const SANDBOX: &str = "sandbox.conf";
 pub const DATA_DIR: &str = "ETCD_DATA_DIR";
 pub const PEER_NAME: &str = "ETCD_PEER_CERT_ALLOWED_HOSTNAME";
 /// The file with the name that the pair's port demands. It is installed after both validators' certificates.

@@ -3,7 +3,7 @@
 use {
     crate::{
         facts::{Facts, Unit},
-        folder::{DATA_DIR, ETCD_SETTINGS, FALLBACK_DIR, Folder, MachineFile, PAIR_PORT},
+        folder::{DATA_DIR, ETCD_SETTINGS, FALLBACK_DIR, Folder, MachineFile, PAIR_PORT, SANDBOX},
         machines::{Machines, Remote},
         plan::{Etcd, Fallback, Machine, Member, Role, Scope, Service, State, Validator, Votes},
         text,
@@ -88,8 +88,8 @@ impl Survey {
         let names: BTreeSet<&String> =
             wanted.keys().chain(installed.keys()).filter(|it| !it.contains("INITIAL")).collect();
         let differing = names.into_iter().filter(|it| it.starts_with("ETCD_") && wanted.get(*it) != running.get(*it));
-        let authority = files.iter().filter(|name| *name == "etcd-ca.pem");
-        let pending = differing.chain(authority).chain(&facts.etcd.newer).filter(|_| facts.etcd.is_running);
+        let read_once = files.iter().filter(|name| ["etcd-ca.pem", SANDBOX].contains(&name.as_str()));
+        let pending = differing.chain(read_once).chain(&facts.etcd.newer).filter(|_| facts.etcd.is_running);
         // Debian's package starts an etcd of its own, which has another data folder.
         let is_ours =
             remote.view.is_some() || remote.machine.is_retired || running.get(DATA_DIR) == wanted.get(DATA_DIR);

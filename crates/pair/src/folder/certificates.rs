@@ -5,7 +5,7 @@
 //! them. A revocation list is not used, as it could miss a since-renewed certificate.
 
 use {
-    super::{Folder, Machine, PAIR_PORT, PEER_NAME},
+    super::{Folder, Machine, PAIR_PORT, PEER_NAME, SANDBOX},
     crate::{
         certs::{AUTHORITY, Issuer},
         text,
@@ -54,6 +54,12 @@ impl Folder {
 
     /// Makes etcd's peer port and the pair's port reject all certificates issued so far.
     pub fn rotate_machine_names(&mut self) -> Result<(), Failure> {
+        // The members restart for the names, which is the moment to confine them too.
+        for path in self.member_files(SANDBOX) {
+            if !self.has(&path) {
+                self.write(&path, include_str!("../../../../packaging/pair/etcd-sandbox.conf"));
+            }
+        }
         // etcd refuses to start with both settings.
         if self.current().all(|machine| machine.setting("ETCD_PEER_CERT_ALLOWED_CN").is_empty()) {
             let name = self.add_name("member-", &["etcd/member"])?;
@@ -74,6 +80,10 @@ impl Folder {
         self.current().any(|it| it.etcd.is_some()) && !self.pair_port_files().iter().all(|path| self.has(path))
     }
 
+    fn member_files(&self, name: &str) -> Vec<String> {
+        self.current().filter(|it| it.etcd.is_some()).map(|it| format!("{}/etcd/{name}", it.name)).collect()
+    }
+
     fn pair_port_files(&self) -> Vec<String> {
         self.current().filter(|it| it.has_validator).map(|it| format!("{}/{PAIR_PORT}", it.name)).collect()
     }
@@ -88,8 +98,7 @@ impl Folder {
     }
 
     fn set_on_members(&mut self, variable: &str, value: &str) -> Result<(), Failure> {
-        let members = self.current().filter(|machine| machine.etcd.is_some());
-        let paths: Vec<String> = members.map(|machine| format!("{}/etcd/default", machine.name)).collect();
+        let paths = self.member_files("default");
         paths.iter().try_for_each(|path| self.edit(path, |settings| text::set_variable(settings, variable, value)))
     }
 
