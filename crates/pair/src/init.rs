@@ -11,6 +11,7 @@ mod settings;
 mod tests;
 mod timing;
 pub mod validate;
+mod withdrawer;
 
 use {
     crate::{
@@ -42,6 +43,7 @@ use {
 /// Writes the pair's folder, and prints what was decided and what to do next.
 pub fn init(args: &PairInitArgs, ledger: Option<&String>, check: StartCheck) -> Result<(), Failure> {
     println!("{}", create(args, ledger, &mut Asker::at_terminal(), check)?);
+    println!("\n{}", withdrawer::check(&crate::folder::Folder::open(&args.dir)?, args.url.as_deref()));
     Ok(())
 }
 

@@ -83,6 +83,11 @@ pub struct PairInitArgs {
     #[arg(long, value_enum, value_name = "NAME")]
     pub cluster: Option<PublicCluster>,
 
+    /// JSON-RPC server to ask whether a key of the pair can withdraw from the vote account [default: that of the public
+    /// cluster]
+    #[arg(long, value_name = "URL")]
+    pub url: Option<String>,
+
     /// Gossip address of a node to join the cluster through; may be given several times
     #[arg(short = 'n', long, value_name = "HOST:PORT")]
     pub entrypoint: Vec<String>,

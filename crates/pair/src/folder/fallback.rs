@@ -109,7 +109,8 @@ impl Folder {
         Some(tandem_identity::read_keypair(&mut &bytes[..], name).ok()?.pubkey().to_string().into())
     }
 
-    pub(super) fn primary(&self) -> Result<&Machine, Failure> {
+    /// Returns the first machine that has a validator.
+    pub fn primary(&self) -> Result<&Machine, Failure> {
         self.current().find(|it| it.has_validator).ok_or_else(|| self.failure(MACHINES, &"it lists no validator"))
     }
 }
