@@ -128,6 +128,11 @@ install_older_pair() {
 upgrades() {
   head -c 3000000 tandem-validator_*.deb >damaged.deb
   free 'a damaged package' refused 'nothing was installed' validator pair upgrade damaged.deb
+  sha256sum tandem-validator_*.deb >SHA256SUMS
+  ssh-keygen -q -t ed25519 -N '' -f release
+  typed upgrade 'ssh-keygen -Y sign'
+  refused 'does not list' typed upgrade 'validator pair upgrade' 's/tandem-validator_\*/damaged/' ||
+    fail 'a package that nobody has signed was sent'
   free upgrade typed upgrade 'validator pair upgrade'
   both_run "$work/system/usr/bin/validator"
   free rollback typed upgrade 'validator pair rollback'

@@ -18,6 +18,7 @@ pub mod init;
 mod jobs;
 mod machines;
 mod output;
+mod package;
 mod plan;
 mod ssh;
 mod steps;

@@ -63,9 +63,8 @@ pub enum PairJob {
     },
     /// Install a package on one validator after the other, and go back if its votes do not count
     Upgrade {
-        /// The Debian package of Tandem
-        #[arg(value_name = "FILE.deb")]
-        package: PathBuf,
+        #[command(flatten)]
+        package: PackageArgs,
 
         #[command(flatten)]
         change: ChangeArgs,
@@ -135,6 +134,30 @@ pub enum PairJob {
     /// Run `validator pair check` on each validator's machine (pair/check)
     #[command(hide = true)]
     CheckMachines(MachinesArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct PackageArgs {
+    /// The Debian package of Tandem
+    #[arg(value_name = "FILE.deb")]
+    pub package: PathBuf,
+
+    /// Refuse the package unless it has this SHA-256 digest
+    #[arg(long, value_name = "DIGEST", value_parser = parse_digest)]
+    pub sha256: Option<String>,
+
+    /// Refuse the package unless it is in this output of sha256sum, whose signature is in FILE.sig
+    #[arg(long, value_name = "FILE", requires = "trusted_key")]
+    pub checksums: Option<PathBuf>,
+
+    /// OpenSSH public key that must have signed --checksums, with `ssh-keygen -Y sign -n tandem-release`
+    #[arg(long, value_name = "FILE", requires = "checksums")]
+    pub trusted_key: Option<PathBuf>,
+}
+
+fn parse_digest(text: &str) -> Result<String, &'static str> {
+    let is_digest = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_digest.then(|| text.to_owned()).ok_or("a SHA-256 digest has 64 hexadecimal digits")
 }
 
 #[derive(Args, Debug)]

@@ -9,8 +9,8 @@ use {
         text,
     },
     base64::{Engine, engine::general_purpose::STANDARD},
-    std::{fs::File, io::Read, path::Path},
-    tandem_config::args::{ChangeArgs, PairFallbackArgs},
+    std::path::Path,
+    tandem_config::args::{ChangeArgs, PackageArgs, PairFallbackArgs},
     tandem_env::exit::{Failure, Status},
     tandem_types::Signer,
     toml::Value,
@@ -44,13 +44,8 @@ pub fn apply(
 }
 
 /// Runs `validator pair upgrade`.
-pub fn upgrade(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
-    let unreadable = |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", file.display()));
-    let mut magic = [0; 8];
-    File::open(file).and_then(|mut file| file.read_exact(&mut magic)).map_err(|error| unreadable(&error))?;
-    if &magic != b"!<arch>\n" {
-        return Err(unreadable(&"this is not a Debian package").remedy("scripts/package builds one"));
-    }
+pub fn upgrade(package: &PackageArgs, args: &ChangeArgs, out: &mut Output) -> Result<(), Failure> {
+    let bytes = crate::package::read(package, out)?;
     let mut change = Change::begin(Folder::lock(&args.folder.dir)?, &[], Scope::Apply, out)?;
     change.guard_ports()?;
     change.survey.is_package_for_fallback = true;
@@ -58,10 +53,8 @@ pub fn upgrade(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(), F
         let remote = &mut change.machines.0[index];
         change.out.line_for(&remote.machine.name, "copy and check the package");
         remote.run(&["upload"])?;
-        let (mut source, mut part) = (File::open(file).map_err(|error| unreadable(&error))?, Vec::new());
-        while source.by_ref().take(PART_BYTES).read_to_end(&mut part).map_err(|error| unreadable(&error))? > 0 {
-            remote.run(&["upload", &STANDARD.encode(&part)])?;
-            part.clear();
+        for part in bytes.chunks(PART_BYTES) {
+            remote.run(&["upload", &STANDARD.encode(part)])?;
         }
         change.survey.package = Some(check_package(&mut change, index, UPLOAD)?);
     }
@@ -174,7 +167,7 @@ pub fn add_voter(file: &Path, args: &ChangeArgs, out: &mut Output) -> Result<(),
 
 const UPLOAD: &str = "upload";
 const PREVIOUS: &str = "previous";
-const PART_BYTES: u64 = 1 << 20;
+const PART_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
