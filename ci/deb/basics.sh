@@ -25,6 +25,8 @@ pair() {
   pair_account=$(sed -n 's/^vote-account = "\(.*\)"/\1/p' pair/primary/tandem/validator.toml)
   votes 'the primary' "$pair_account"
   until_true 60 'pair/check finds nothing wrong' pair/check
+  keeps_keys_from_sol 1
+  keeps_keys_from_sol 2
   opens 2 1 tandem/validator '2379 10000'
   opens 3 1 etcd/member 2380
   hand_over_to 2

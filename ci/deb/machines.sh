@@ -32,6 +32,7 @@ export SSH="ssh -F none -i $work/key -o UserKnownHostsFile=$work/known_hosts -o 
 # Runs the shell command $2 on machine $1, as the sudo user or in a root shell.
 as_operator() { $SSH "ubuntu@10.0.0.$1" "$2"; }
 on() { as_operator "$1" "sudo sh -c ${2@Q}"; }
+as_sol() { as_operator "$1" "cd / && sudo -u sol sh -c ${2@Q}"; }
 
 # Prints the ports of machine $2 that answer machine $1 when it shows its certificate $3.pem.
 open_ports() {

@@ -114,6 +114,8 @@ upgrade_standby() {
 # The older version has no pair/migrate, so the pair first goes back to it.
 upgrade() {
   [[ -d $work/system/srv/older ]] || { echo 'SKIPPED upgrade: --older was not given'; return; }
+  validator pair apply --keys validator
+  validator pair handover --to primary
   downgrade 2
   hand_over_to 2 upgrade 'cd /etc/tandem'
   downgrade 1
@@ -123,6 +125,8 @@ upgrade() {
   hand_over_to 1
   votes 'the upgraded primary' "$account"
   upgrade_standby 2
+  validator pair apply --keys signer
+  validator pair handover --to primary
 }
 
 # A restarted secondary never claims by itself, so only automatic failover can pass this step.

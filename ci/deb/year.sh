@@ -83,12 +83,12 @@ spare() {
   until_true 120 "machine $1 has booted" on "$1" true
 }
 
-# Writes $1.deb, whose program runs the shell command $2 whenever the service starts it.
+# Writes $1.deb, whose program runs the shell command $2 whenever the validator's service starts it.
 broken_package() {
   dpkg-deb --raw-extract tandem-validator_*.deb broken
   mv broken/usr/bin/validator broken/usr/bin/tandem-lab
   # shellcheck disable=SC2016 # The machine expands it.
-  printf '#!/bin/sh\n[ -z "$NOTIFY_SOCKET" ] || %s\nexec "${0%%/*}/tandem-lab" "$@"\n' "$2" |
+  printf '#!/bin/sh\n[ -z "$WATCHDOG_USEC" ] || %s\nexec "${0%%/*}/tandem-lab" "$@"\n' "$2" |
     install /dev/stdin broken/usr/bin/validator
   (cd broken && find usr -type f -print0 | xargs -0 md5sum >DEBIAN/md5sums)
   dpkg-deb -Zzstd -z1 --build broken "$1.deb" >/dev/null
@@ -137,8 +137,54 @@ upgrades() {
   both_run "$work/system/usr/bin/validator"
   free rollback typed upgrade 'validator pair rollback'
   both_run older/usr/bin/validator
+  free 'upgrade by digest' validator pair upgrade tandem-validator_*.deb --sha256 "$(cut -d' ' -f1 SHA256SUMS)"
+  both_run "$work/system/usr/bin/validator"
+}
+
+# Runs the book's commands that name the key file, as sol on the standby.
+uses_the_key_as_sol() {
+  local standby
+  standby=$(number_of "$(other_than "$(owner)")")
+  as_sol "$standby" 'validator vote-history export --force --identity validator-keypair.json /tmp/' &&
+    as_sol "$standby" "$(printed handover 'validator set-identity')" && has_role "$standby" ACTIVE
+}
+
+# All later jobs run with the signer's service.
+signer() {
+  costs 0 2 'set-identity as sol' uses_the_key_as_sol
+  free 'opt in to the signer' typed keys 'validator pair apply --keys signer'
+  keeps_keys_from_sol 1
+  keeps_keys_from_sol 2
+  costs 0 2 'set-identity as sol, with the signer' uses_the_key_as_sol
+  free 'rollback with the signer' typed upgrade 'validator pair rollback'
+  both_run older/usr/bin/validator
   free 'upgrade, killed at each step' killed_at_each_step validator pair upgrade tandem-validator_*.deb
   both_run "$work/system/usr/bin/validator"
+  keeps_keys_from_sol 1
+}
+
+# All later jobs run without key files.
+memory() {
+  local primary secondary
+  primary=$(number_of primary) secondary=$(number_of secondary)
+  [[ -n $(copies_of_key "$primary") ]] || fail 'the search does not find the key'
+  free 'keys off the disks' typed keys 'validator pair apply --keys memory'
+  [[ -z $(copies_of_key "$primary")$(copies_of_key "$secondary") ]] || fail 'a key is still on a disk'
+  [[ -e older/usr/lib/systemd/system/tandem-signer.service ]] ||
+    refused 'no signer' validator pair upgrade "$work"/system/srv/older/*.deb || fail 'a version without a signer'
+  costs 0 8 'drill without key files' typed drill 'validator pair drill'
+  costs 0 2 'set-identity as sol, after a restart without key files' uses_the_key_as_sol
+  power_off "$primary" "$secondary"
+  sleep 5
+  power_on "$primary"
+  power_on "$secondary"
+  until_true 180 'the primary follows without its key' reports "$primary" '"caught_up":true'
+  until_true 180 'the secondary follows without its key' reports "$secondary" '"caught_up":true'
+  refused send-keys validator pair status || fail 'the missing keys are not reported'
+  ! validator pair handover --to secondary || fail 'a machine without the key has taken over'
+  typed keys 'validator pair send-keys'
+  votes 'the pair, with its keys,' "$(setting vote-account)"
+  settles
 }
 
 crashes() {
@@ -363,7 +409,7 @@ audit() {
 }
 
 ln -s "$work"/system/srv/new/*.deb .
-for step in ${YEAR_STEPS:-broken_packages install_older_pair upgrades crashes changes mistakes firewall practice \
-  replacements dead_machine reinstalled_machine power_cut rescue fallback audit}; do
+for step in ${YEAR_STEPS:-broken_packages install_older_pair upgrades signer crashes changes mistakes firewall \
+  practice replacements dead_machine reinstalled_machine power_cut memory rescue fallback audit}; do
   "$step"
 done

@@ -105,6 +105,12 @@ facts() {
   unit_facts etcd /etc/etcd/etcd-ca.pem "$etcd_sandbox"
   unit_facts tandem-validator /etc/tandem
   echo "package $(installed_package)"
+  has_signer && echo 'signer-unit yes'
+  if [ -e /etc/tandem/validator-keypair.json.signer ]; then
+    unit_facts tandem-signer /usr/bin/validator
+    signer status --output json 2>/dev/null | sed 's/^/signer /'
+  fi
+  grep -qs '^/' /proc/swaps && echo 'swap yes'
   fallback_facts
   [ ! -e /etc/tandem/validator.toml ] || cli failover status --output json 2>&1 | sed 's/^/status /'
 }
@@ -174,11 +180,31 @@ clear_etcd() {
   echo "  the data of an earlier member is now in $aside"
 }
 
+# The signer ends its validator when it stops, so this is the only moment for its new version and settings.
+launch_validator() {
+  if has_systemd; then
+    systemctl stop tandem-validator
+    stop_signer
+    [ "$(staged custody)" = validator ] || staged feed_signer
+  fi
+  launch tandem-validator
+}
+stop_signer() {
+  systemctl daemon-reload
+  [ "$(property tandem-signer ActiveState)" = inactive ] || systemctl stop tandem-signer
+}
+
+# send_key BASE64    printf is built into the shell, so the key shows in no command line
+send_key() {
+  systemctl start tandem-signer
+  printf '%s' "$1" | base64 -d | signer add >/dev/null
+}
+
 start_validator() {
   staged install_validator
   may_start_validator || return 0
   enable_unit tandem-validator
-  launch tandem-validator
+  launch_validator
 }
 
 # The standby may have taken over since it was last looked at.
@@ -187,12 +213,13 @@ require_standby() {
     '{"role":"ACTIVE"'*) fail 'this validator has just become the owner, so it was left running' ;;
   esac
 }
-restart_validator() { require_standby; launch tandem-validator; }
+restart_validator() { require_standby; launch_validator; }
 
 # Stops a unit of a machine that leaves the pair. If the machine joins again, the unit counts as new.
 retire() {
   [ "$1" = etcd ] || require_standby
   stop_unit "$1"
+  [ "$1" = etcd ] || stop_signer
   systemctl disable --quiet "$1"
   mark_as_new "$1"
 }
@@ -235,6 +262,7 @@ check_package() {
   dpkg-deb --info "$file" md5sums | (cd "$unpacked" && md5sum --check --quiet) || fail 'the package is damaged'
   said=$(apt-get install --simulate --allow-downgrades "$file" 2>&1) || fail "apt cannot install it: $said"
   as_user nobody "$unpacked/usr/bin/validator" --version >/dev/null || fail 'its program does not run on this machine'
+  ! has_signer "$unpacked" || echo 'signer-unit yes'
   saved_package "$1"
 }
 
@@ -276,9 +304,10 @@ restore_package() {
   require_standby
   systemctl stop tandem-validator
   install_package "$1"
+  has_signer || { staged install_keys; staged record_custody; }
   file=/etc/tandem/validator.toml
   as_sol validator config show --config "$file" >/dev/null 2>&1 || copy_as root:sol 640 "$file.before" "$file"
-  launch tandem-validator
+  launch_validator
 }
 
 # Lets a new machine through the firewall until its rules are loaded again, if that firewall is ours or the book's.

@@ -71,7 +71,7 @@ pub use {
     notify::{NotifyArgs, NotifyCommand, SECRET_FLAGS},
     operate::{AuthorizedVoterCommand, ExitArgs, MonitorArgs, Monitoring, OutputFormat, SetIdentityArgs, WaitArgs},
     pair::{PairCommand, PairInitArgs},
-    pair_jobs::{ChangeArgs, MachinesArgs, PackageArgs, PairFallbackArgs, PairFolderArgs, PairJob},
+    pair_jobs::{ChangeArgs, KeyCustody, MachinesArgs, PackageArgs, PairFallbackArgs, PairFolderArgs, PairJob},
     rpc_limits::RpcLimitArgs,
     run::{Failback, FailoverMode, OnLoss, OnRestart, PublicArgs, RunArgs, UseArchives},
     shadow::ShadowArgs,

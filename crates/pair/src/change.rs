@@ -103,13 +103,13 @@ impl<'a> Change<'a> {
         }
         self.folder.rotate_machine_names()?;
         self.machines.0.iter_mut().zip(&self.folder.machines).for_each(|(remote, it)| remote.machine = it.clone());
-        self.survey.files = Survey::new(&self.folder, &self.machines, self.survey.scope)?.files;
-        Ok(())
+        self.survey.read_files(&self.folder, &self.machines)
     }
 
     /// Prints the rollout plan and validates each machine's new configuration, then runs the plan unless `is_dry_run`.
     pub fn run(&mut self, is_dry_run: bool) -> Result<(), Failure> {
         self.check_machines()?;
+        self.check_custody()?;
         self.has_history = self.machines.view().is_none() && self.find_history();
         let (steps, end) = self.state().plan();
         let firewalls = self.outdated_firewalls();

@@ -1,7 +1,7 @@
 //! Parses the state of one machine, as printed by the function `facts` of the remote script `agent.sh`.
 
 use {
-    crate::{text, text::Settings},
+    crate::{folder::MachineFile, text, text::Settings},
     base64::{Engine, engine::general_purpose::STANDARD},
     serde::Deserialize,
     std::collections::BTreeMap,
@@ -26,6 +26,12 @@ pub struct Facts {
     pub validator: Unit,
     /// The id of the installed Tandem package, unless there is none or it is half installed.
     pub package: Option<String>,
+    /// Whether systemd runs, and the installed package has the signer's unit.
+    pub has_signer: bool,
+    pub signer: Unit,
+    /// The addresses of the keys that the signer's service holds.
+    pub signer_keys: Vec<String>,
+    pub has_swap: bool,
     pub report: Option<Report>,
     /// The reason why the validator gave no status report.
     pub silence: String,
@@ -85,6 +91,13 @@ impl Facts {
                 ("tandem-validator", property) => facts.validator.note(property, value),
                 ("tandem-fallback", property) => facts.fallback_unit.note(property, value),
                 (_, "fallback") => facts.fallback = FallbackReply::parse(value).and_then(|reply| reply.report()),
+                ("tandem-signer", property) => facts.signer.note(property, value),
+                (_, "signer-unit") => facts.has_signer = true,
+                (_, "signer") => {
+                    let status: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
+                    facts.signer_keys = Vec::deserialize(&status["keys"]).unwrap_or_default();
+                }
+                (_, "swap") => facts.has_swap = true,
                 (_, "systemd") => facts.has_systemd = true,
                 (_, "etcd-data") => facts.has_etcd_data = true,
                 (_, "digest") => facts.digests.extend(digest(value)),
@@ -121,6 +134,11 @@ impl Facts {
     /// Returns the vote store's state as this machine's validator reports it.
     pub fn store(&self) -> Option<&StoreReport> {
         self.report.as_ref()?.store.as_ref()
+    }
+
+    /// Returns whether `file` is a key that the signer should hold, and does not.
+    pub fn lacks_key(&self, file: &MachineFile) -> bool {
+        file.signer_key().is_some_and(|address| !self.signer_keys.contains(&address))
     }
 
     /// Returns the text of an installed file, which is empty if there is none.

@@ -4,10 +4,15 @@
 
 mod certificates;
 mod fallback;
+mod keys;
 #[cfg(test)]
 mod tests;
 
-pub use {certificates::DOMAIN, fallback::FALLBACK_DIR};
+pub use {
+    certificates::DOMAIN,
+    fallback::FALLBACK_DIR,
+    keys::{CUSTODY, MARKER},
+};
 
 use {
     crate::{
@@ -126,7 +131,7 @@ impl Folder {
         self.machines.iter().filter(|machine| !machine.is_retired)
     }
 
-    /// Returns the files in the pair's configuration folder that are to be installed on `machine`.
+    /// Returns the files in the pair's configuration folder that belong to `machine`, whoever holds its keys.
     pub fn files(&self, machine: &Machine) -> Result<Vec<MachineFile>, Failure> {
         let own = Path::new(&machine.name);
         let mut sources: BTreeSet<String> =
@@ -305,6 +310,7 @@ impl MachineFile {
             ("etcd", name) => name.ends_with(".pem").then(|| format!("/etc/etcd/{name}")),
             ("fallback", "service") => Some("/etc/systemd/system/tandem-fallback.service".to_owned()),
             ("fallback", name) => Some(format!("{FALLBACK_DIR}/{name}")),
+            ("signer", _) => None,
             (_, name) => Some(format!("/etc/tandem/{name}")),
         }
     }

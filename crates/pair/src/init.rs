@@ -90,6 +90,7 @@ pub fn create(
 /// Makes the edits that `validator pair apply` can also make to an existing pair.
 fn complete(dir: &Path, args: &PairInitArgs) -> Result<(), Failure> {
     let mut folder = crate::folder::Folder::open(dir)?;
+    folder.set_custody(args.keys);
     if folder.lacks_machine_names() {
         folder.rotate_machine_names()?;
     }

@@ -9,6 +9,7 @@ mod handover;
 mod replace;
 mod rescue;
 mod scripts;
+mod send_keys;
 mod status;
 
 use {crate::output::Output, tandem_config::args::PairJob, tandem_env::exit::Failure};
@@ -24,6 +25,7 @@ pub fn run(job: &PairJob) -> Result<(), Failure> {
         | PairJob::AddVoter { change, .. }
         | PairJob::Replace { change, .. }
         | PairJob::Rescue { change, .. }
+        | PairJob::SendKeys { change, .. }
         | PairJob::Leave(change)
         | PairJob::Return { change, .. }
         | PairJob::Drill { change, .. } => &change.folder,
@@ -34,9 +36,10 @@ pub fn run(job: &PairJob) -> Result<(), Failure> {
     let outcome = match job {
         PairJob::Status(args) => status::status(args, out),
         PairJob::Handover { to, gap_slots, change } => handover::handover(to.as_deref(), *gap_slots, change, out),
-        PairJob::Apply { renew_certificates, firewall, fallback, no_fallback, change } => {
-            apply::apply(*renew_certificates, *firewall, (!no_fallback).then_some(fallback), change, out)
+        PairJob::Apply { renew_certificates, firewall, keys, fallback, no_fallback, change } => {
+            apply::apply(*renew_certificates, *firewall, *keys, (!no_fallback).then_some(fallback), change, out)
         }
+        PairJob::SendKeys { to, change } => send_keys::send_keys(to.as_deref(), change, out),
         PairJob::Leave(change) => fallback::leave(change, out),
         PairJob::Return { to, agave_stays_off, change } => {
             fallback::come_back(to.as_deref(), *agave_stays_off, change, out)

@@ -80,6 +80,10 @@ pub struct Validator {
     /// The changed settings that the running validator can reload without a restart.
     pub reloadable: Vec<String>,
     pub needs_package: bool,
+    /// Whether the new package is the first with a signer. It then comes before the files, which may need that.
+    pub gains_signer: bool,
+    /// Whether the signer lacks a key, as after a reboot of a machine that has none on its disks.
+    pub lacks_keys: bool,
     /// Whether the pair's port does not demand the current name of the validators' certificates yet.
     pub admits_departed: bool,
     pub role: Role,
@@ -143,6 +147,7 @@ pub enum Step {
     InstallFiles(usize),
     InstallPackage(usize),
     StartValidator(usize),
+    SendKeys(usize),
     Reload(usize),
     RestartValidator(usize),
     HandOver(usize),
@@ -238,6 +243,7 @@ impl State {
             Step::InstallFiles(_) => ("install the validator's files", validator(|it| &it.files)),
             Step::InstallPackage(_) => ("install the package", None),
             Step::StartValidator(_) => ("start the validator", None),
+            Step::SendKeys(_) => ("send the keys to the signer", None),
             Step::Reload(_) => ("reload the configuration", validator(|it| &it.reloadable)),
             Step::RestartValidator(_) => ("restart the validator", validator(|it| &it.pending)),
             Step::HandOver(_) => ("take over the identity", None),
@@ -295,7 +301,7 @@ impl Step {
                 Some(at)
             }
             RetireEtcd(at) | InstallFiles(at) | InstallPackage(at) | StartValidator(at) | Reload(at) => Some(at),
-            RestartValidator(at) | HandOver(at) | RetireValidator(at) | GuardPairPort(at) => Some(at),
+            RestartValidator(at) | HandOver(at) | RetireValidator(at) | GuardPairPort(at) | SendKeys(at) => Some(at),
             InstallFallback(at) | StartFallback(at) | RemoveFallback(at) => Some(at),
             RemoveMember(_) => None,
         }

@@ -4,11 +4,12 @@ use {
     crate::{
         change::{Change, Package},
         firewall,
-        folder::{DATA_DIR, DOMAIN, PEER_NAME, RETIRED},
+        folder::{DATA_DIR, DOMAIN, MachineFile, PEER_NAME, RETIRED},
         machines::Remote,
         plan::{Role, Step},
         survey,
     },
+    base64::{Engine, engine::general_purpose::STANDARD},
     std::{
         thread,
         time::{Duration, Instant},
@@ -56,6 +57,7 @@ impl Change<'_> {
                 self.call(index, &["install_package", package.wanted, package.replaced]).map(drop)
             }
             Step::StartValidator(index) => self.start(step, index, &["start_validator"]),
+            Step::SendKeys(index) => send_keys(&mut self.machines.0[index], &self.survey.files[index]),
             Step::Reload(index) => {
                 self.machines.0[index].forget_changes();
                 self.machines.0[index].run(&["cli", "reload"]).map(drop)
@@ -287,6 +289,12 @@ impl Change<'_> {
         run(records.iter().filter(|(it, _)| is_old(it)).map(|(_, key)| Op::Delete { key: key.clone() }).collect())
             .map(drop)
     }
+}
+
+/// Sends the signer's keys among `files` into its memory.
+pub fn send_keys(remote: &mut Remote, files: &[MachineFile]) -> Result<(), Failure> {
+    let mut keys = files.iter().filter(|file| file.signer_key().is_some());
+    keys.try_for_each(|key| remote.run(&["send_key", &STANDARD.encode(&key.bytes)]).map(drop))
 }
 
 /// Runs `set-identity` on a machine.

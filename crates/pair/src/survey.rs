@@ -27,6 +27,7 @@ pub struct Survey {
     pub scope: Scope,
     /// The id of the package that both validators should have.
     pub package: Option<String>,
+    pub package_has_signer: Option<bool>,
     /// Whether the fallback's machine should have that package too.
     pub is_package_for_fallback: bool,
     /// The machines whose services are started even if they are disabled.
@@ -36,16 +37,36 @@ pub struct Survey {
 impl Survey {
     /// Reads from the pair's folder the files that each reachable machine should have.
     pub fn new(folder: &Folder, machines: &Machines, scope: Scope) -> Result<Self, Failure> {
-        let files = machines.0.iter().map(|remote| match remote.facts.is_some() && !remote.machine.is_retired {
-            true => folder.files(&remote.machine),
-            false => Ok(Vec::new()),
+        let mut survey = Self::of(Vec::new(), scope);
+        survey.read_files(folder, machines)?;
+        Ok(survey)
+    }
+
+    /// Reads the files again, after the folder was edited or a package was chosen.
+    pub fn read_files(&mut self, folder: &Folder, machines: &Machines) -> Result<(), Failure> {
+        let files = machines.0.iter().map(|remote| match &remote.facts {
+            Some(facts) if !remote.machine.is_retired => folder.files_for(&remote.machine, self.has_signer(facts)),
+            Some(_) | None => Ok(Vec::new()),
         });
-        Ok(Self::of(files.collect::<Result<_, _>>()?, scope))
+        self.files = files.collect::<Result<_, _>>()?;
+        Ok(())
+    }
+
+    /// Returns whether a machine can run the signer's service with the package that it should have.
+    pub fn has_signer(&self, facts: &Facts) -> bool {
+        self.package_has_signer.unwrap_or(facts.has_signer)
     }
 
     /// Returns the desired state in which the machines have these files, and keep their packages.
     pub fn of(files: Vec<Vec<MachineFile>>, scope: Scope) -> Self {
-        Self { files, scope, package: None, is_package_for_fallback: false, to_enable: BTreeSet::new() }
+        Self {
+            files,
+            scope,
+            package: None,
+            package_has_signer: None,
+            is_package_for_fallback: false,
+            to_enable: BTreeSet::new(),
+        }
     }
 
     /// Returns the planner's input, from the machines' last polled state.
@@ -125,6 +146,9 @@ impl Survey {
         let others = files.iter().filter(|name| *name != "validator.toml").chain(&facts.validator.newer);
         let is_read_again = |name: &str| name.ends_with(".pem") || name == PAIR_PORT;
         pending.extend(others.filter(|name| !is_read_again(name) && !is_copy(name) && !is_known(name)).cloned());
+        if !facts.signer.newer.is_empty() {
+            pending.insert("the program".to_owned());
+        }
 
         let is_running = facts.validator.is_running || facts.report.is_some();
         let is_new = !facts.digests.contains_key(CONFIGURATION);
@@ -134,6 +158,8 @@ impl Survey {
             pending: pending.into_iter().filter(|_| is_running).collect(),
             reloadable: reloadable.into_iter().collect(),
             needs_package: self.package.is_some() && self.package != facts.package && !remote.machine.is_retired,
+            gains_signer: self.has_signer(facts) && !facts.has_signer,
+            lacks_keys: self.files[index].iter().any(|file| facts.lacks_key(file)),
             admits_departed: self.changed(index, facts).any(|(_, file)| file.source == PAIR_PORT),
             // Under the fallback's seal an owner is fenced, and steps down or is restarted by its watchdog.
             role: Some(role(facts))

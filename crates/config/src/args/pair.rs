@@ -1,7 +1,7 @@
 //! Flags of `validator pair`, which sets up and manages the two machines of a failover pair.
 
 use {
-    super::{DoctorArgs, FailoverMode, PairFallbackArgs, PairJob, PublicCluster, RehearseArgs},
+    super::{DoctorArgs, FailoverMode, KeyCustody, PairFallbackArgs, PairJob, PublicCluster, RehearseArgs},
     clap::{Args, Subcommand},
     std::path::PathBuf,
     tandem_types::Pubkey,
@@ -78,6 +78,10 @@ pub struct PairInitArgs {
     /// Keypair that signs votes, if that is not the identity; may be given several times. Both validators get a copy
     #[arg(long, value_name = "KEYPAIR")]
     pub authorized_voter: Vec<PathBuf>,
+
+    /// Who holds the identity and the authorized voters on the validators' machines
+    #[arg(long, value_enum, value_name = "HOLDER", default_value = "signer")]
+    pub keys: KeyCustody,
 
     /// Public cluster to join: fills in its entrypoints, genesis hash and known validators
     #[arg(long, value_enum, value_name = "NAME")]

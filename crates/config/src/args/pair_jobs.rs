@@ -2,7 +2,7 @@
 
 use {
     super::OutputFormat,
-    clap::{Args, Subcommand},
+    clap::{Args, Subcommand, ValueEnum},
     std::path::PathBuf,
 };
 
@@ -51,12 +51,25 @@ pub enum PairJob {
         #[arg(long)]
         firewall: bool,
 
+        /// Change who holds the identity and the authorized voters on the validators' machines
+        #[arg(long, value_enum, value_name = "HOLDER")]
+        keys: Option<KeyCustody>,
+
         #[command(flatten)]
         fallback: PairFallbackArgs,
 
         /// Remove the fallback's service and its copy of the keys, and shut it out of etcd. agave keeps running
         #[arg(long, conflicts_with = "fallback")]
         no_fallback: bool,
+
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Send the keys to each signer that has lost them, as after a reboot with `--keys memory`
+    SendKeys {
+        /// The only machine that should get them [default: both validators]
+        #[arg(long, value_name = "NAME")]
+        to: Option<String>,
 
         #[command(flatten)]
         change: ChangeArgs,
@@ -134,6 +147,16 @@ pub enum PairJob {
     /// Run `validator pair check` on each validator's machine (pair/check)
     #[command(hide = true)]
     CheckMachines(MachinesArgs),
+}
+
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyCustody {
+    /// The key files belong to the validator's user
+    Validator,
+    /// The key files belong to the user of the service tandem-signer
+    Signer,
+    /// The keys are only in that service's memory, and must be sent again after a reboot
+    Memory,
 }
 
 #[derive(Args, Debug)]

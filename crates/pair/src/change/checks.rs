@@ -4,7 +4,7 @@ use {
     super::Change,
     crate::{
         facts::Facts,
-        folder::{ETCD_SETTINGS, FALLBACK_DIR, Folder, Machine, PEER_NAME, TOKEN},
+        folder::{CUSTODY, ETCD_SETTINGS, FALLBACK_DIR, Folder, MARKER, Machine, PEER_NAME, TOKEN},
         machines::Remote,
         plan::Scope,
         survey::CONFIGURATION,
@@ -12,6 +12,7 @@ use {
     },
     base64::{Engine, engine::general_purpose::STANDARD},
     std::collections::BTreeSet,
+    tandem_config::args::KeyCustody,
     tandem_env::exit::Failure,
 };
 
@@ -58,7 +59,7 @@ impl Change<'_> {
             let is_foreign = match machine.etcd {
                 Some(_) => has_data && differs(TOKEN),
                 None => {
-                    is_changed("/etc/tandem/validator-keypair.json")
+                    ["", MARKER].iter().any(|end| is_changed(&format!("/etc/tandem/validator-keypair.json{end}")))
                         && self.has_other_vote_account(index, facts, CONFIGURATION)
                 }
             };
@@ -94,6 +95,36 @@ impl Change<'_> {
                 return Err(Failure::refused(format!("the {label} would refuse the other machines' old certificates"))
                     .remedy("run `validator pair apply`, which changes all of them"));
             }
+        }
+        Ok(())
+    }
+
+    /// Refuses a change that could not keep the keys off the disks, and warns where they are less safe than chosen.
+    pub(super) fn check_custody(&mut self) -> Result<(), Failure> {
+        for remote in self.machines.0.iter().filter(|it| it.machine.has_validator && !it.machine.is_retired) {
+            let (Some(facts), name) = (&remote.facts, &remote.machine.name) else { continue };
+            let is_unaware = !self.folder.has(&format!("{name}/{CUSTODY}"))
+                && facts.digests.keys().any(|path| path.ends_with(MARKER));
+            let no_signer = format!("the {name} would have no signer, which needs systemd and a package that has one");
+            match (self.folder.custody(&remote.machine)?, self.survey.has_signer(facts)) {
+                (KeyCustody::Memory, false) => {
+                    return Err(Failure::refused(format!("nothing was changed, because {no_signer}"))
+                        .remedy("upgrade, or allow key files with `validator pair apply --keys signer`"));
+                }
+                (KeyCustody::Signer, false) => self.out.warn(&format!("{no_signer}; the user sol can read the keys")),
+                (KeyCustody::Memory, true) if facts.has_swap => {
+                    self.out.warn(&format!("the {name} has swap, which a key can reach on its way to the signer"));
+                }
+                // An old backup of the folder must not give the keys back to sol.
+                (KeyCustody::Validator, _) if is_unaware => {
+                    return Err(Failure::refused(format!("the {name} has a signer, which this folder does not know"))
+                        .remedy("say who should hold the keys, such as `validator pair apply --keys signer`"));
+                }
+                (KeyCustody::Validator | KeyCustody::Signer | KeyCustody::Memory, _) => {}
+            }
+        }
+        if self.folder.fallback().is_some() && self.folder.custody(self.folder.primary()?)? == KeyCustody::Memory {
+            self.out.warn("the fallback's machine has the identity's key on its disk, because agave needs it there");
         }
         Ok(())
     }

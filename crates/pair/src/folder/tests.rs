@@ -4,7 +4,7 @@ use {
     super::*,
     crate::init::{asker::Asker, create},
     clap::Parser,
-    tandem_config::args::{Cli, Command, PairCommand, PairFallbackArgs},
+    tandem_config::args::{Cli, Command, KeyCustody, PairCommand, PairFallbackArgs},
     tandem_etcd::Certificate,
     tandem_types::{Keypair, Pubkey},
     tempfile::TempDir,
@@ -118,4 +118,29 @@ fn each_certificate_opens_only_its_own_ports_and_none_after_its_machine_has_left
         assert_eq!(found, [[true, false, true], [false, true, false], [true, false, false]]);
     }
     assert_eq!(old.map(|certificate| open_ports(&folder, &certificate)), [[false; 3]; 3]);
+}
+
+#[test]
+fn a_staked_key_reaches_only_its_chosen_holder() {
+    let (_dir, mut folder) = init("").unwrap();
+    let machine = folder.machines[1].clone();
+    assert_eq!(folder.custody(&machine).unwrap(), KeyCustody::Signer);
+    let secret = folder.read("secondary/tandem/validator-keypair.json").unwrap();
+    folder.write("secondary/tandem/authorized-voter-unused.json", secret.clone());
+    // The counts are of copies on the disk, of markers, and of keys for the signer's memory.
+    for (custody, has_signer, expected) in [
+        (KeyCustody::Validator, true, [2, 0, 0]),
+        (KeyCustody::Signer, false, [2, 0, 0]),
+        (KeyCustody::Signer, true, [2, 2, 1]),
+        (KeyCustody::Memory, true, [0, 2, 1]),
+        (KeyCustody::Memory, false, [0, 2, 1]),
+    ] {
+        folder.set_custody(custody);
+        let files = folder.files_for(&machine, has_signer).unwrap();
+        let on_disk = files.iter().filter(|file| file.bytes == secret && file.target().is_some()).count();
+        let markers = files.iter().filter(|file| file.source.ends_with(MARKER)).count();
+        assert_eq!([on_disk, markers, files.iter().filter_map(MachineFile::signer_key).count()], expected);
+    }
+    folder.edit(&machine.toml(), |toml| toml.replace("/etc/tandem/validator-keypair", "/home/sol/key")).unwrap();
+    assert!(folder.files_for(&machine, true).err().unwrap().what.contains("cannot get /home/sol/key"));
 }

@@ -3,6 +3,7 @@
 use {
     crate::{
         change::{Change, Package},
+        facts::Facts,
         folder::{Folder, Machine},
         output::Output,
         plan::Scope,
@@ -10,7 +11,7 @@ use {
     },
     base64::{Engine, engine::general_purpose::STANDARD},
     std::path::Path,
-    tandem_config::args::{ChangeArgs, PackageArgs, PairFallbackArgs},
+    tandem_config::args::{ChangeArgs, KeyCustody, PackageArgs, PairFallbackArgs},
     tandem_env::exit::{Failure, Status},
     tandem_types::Signer,
     toml::Value,
@@ -20,6 +21,7 @@ use {
 pub fn apply(
     renews: bool,
     installs_firewall: bool,
+    keys: Option<KeyCustody>,
     fallback: Option<&PairFallbackArgs>,
     args: &ChangeArgs,
     out: &mut Output,
@@ -28,6 +30,9 @@ pub fn apply(
     match fallback {
         Some(fallback) => folder.add_fallback(fallback)?,
         None => folder.remove_fallback()?,
+    }
+    if let Some(custody) = keys {
+        folder.set_custody(custody);
     }
     if renews {
         folder.renew_certificates()?;
@@ -99,6 +104,7 @@ fn rollback_target(packages: &[(String, String)]) -> Option<&str> {
 fn check_package(change: &mut Change<'_>, index: usize, name: &str) -> Result<String, Failure> {
     let output = change.machines.0[index].run(&["check_package", name]);
     let output = output.map_err(|failure| Failure::refused(format!("nothing was installed; {}", failure.what)))?;
+    change.survey.package_has_signer = Some(Facts::parse(&output).has_signer);
     Ok(output.lines().last().unwrap_or_default().to_owned())
 }
 
@@ -111,6 +117,7 @@ fn install(change: &mut Change<'_>, package: Package, args: &ChangeArgs) -> Resu
     }
     change.out.set("package", wanted);
     change.package = Some(package);
+    change.survey.read_files(&change.folder, &change.machines)?;
     change.run(args.dry_run)
 }
 

@@ -103,7 +103,8 @@ pub fn rescue(name: &str, is_confirmed: bool, args: &ChangeArgs, out: &mut Outpu
         edit_folder(&mut folder, &journal)?;
         survivor.machine = folder.machines[index].clone();
     }
-    for file in folder.files(&survivor.machine)? {
+    // A machine without a signer gives the keys to its validator by itself.
+    for file in folder.files_for(&survivor.machine, true)? {
         survivor.run(&["stage_file", &file.source, &STANDARD.encode(&file.bytes)])?;
     }
     if journal.closed.is_none() {

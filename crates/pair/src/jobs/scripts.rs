@@ -3,17 +3,18 @@
 use {
     crate::{
         change::Change,
-        folder::{Folder, Machine},
+        folder::{Folder, MARKER, Machine},
         machines::{Machines, QUERY_TIMEOUT},
         output::Output,
         plan::Scope,
         ssh,
+        text::quote,
     },
     std::{
         process::{Command, Stdio},
         thread,
     },
-    tandem_config::args::MachinesArgs,
+    tandem_config::args::{KeyCustody, MachinesArgs},
     tandem_env::exit::{Failure, Status},
 };
 
@@ -47,14 +48,22 @@ pub fn copy(args: &MachinesArgs, out: &mut Output) -> Result<(), Failure> {
             continue;
         }
         // The keys are links, and a broken one must not end in a partial copy.
-        folder.files(&machine).map_err(as_failed)?;
+        let files = folder.files_for(&machine, true).map_err(as_failed)?;
+        if folder.custody(&machine).map_err(as_failed)? == KeyCustody::Memory {
+            return Err(Failure::failed("a copy would put the keys on the machine's disk").remedy("use pair/install"));
+        }
         let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("cannot copy to {}: {why}", machine.place));
         let mut tar = Command::new("tar");
         tar.arg("-chf-").arg("-C").arg(folder.dir.join(&machine.name)).arg(".").stdout(Stdio::piped());
         let mut tar = tar.spawn().map_err(|error| failed(&error))?;
         let unpack = "umask 077 && rm -rf tandem-pair && mkdir tandem-pair && tar -xf - -C tandem-pair";
+        let markers = files.iter().filter(|file| file.source.ends_with(MARKER));
+        let unpack = markers.fold(unpack.to_owned(), |script, file| {
+            let (line, path) = (quote(String::from_utf8_lossy(&file.bytes).trim()), quote(&file.source));
+            format!("{script} && echo {line} >tandem-pair/{path}")
+        });
         let archive = tar.stdout.take().expect("invariant: it was piped above");
-        let copied = ssh::command(&machine.place, unpack).stdin(archive).status();
+        let copied = ssh::command(&machine.place, &unpack).stdin(archive).status();
         for status in [copied, tar.wait()] {
             Some(status.map_err(|error| failed(&error))?)
                 .filter(|status| !status.success())

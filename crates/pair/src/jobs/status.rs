@@ -33,6 +33,7 @@ struct Row {
     /// The machine's configuration changes that still need a restart or a reload.
     pending: Vec<String>,
     unsaved_voters: Vec<String>,
+    lacks_keys: bool,
 }
 
 /// Runs `validator pair status`.
@@ -54,7 +55,10 @@ pub fn status(args: &PairFolderArgs, out: &mut Output) -> Result<(), Failure> {
         add_fallback(&mut rows[index], fallback, state.machines[index].fallback.as_ref());
     }
     print_table(&rows, out);
-    for Row { name, error, unsaved_voters, .. } in &rows {
+    for Row { name, error, unsaved_voters, lacks_keys, .. } in &rows {
+        if *lacks_keys {
+            out.line(&format!("{name}: the signer lacks a key; run `validator pair send-keys`"));
+        }
         error.iter().for_each(|error| out.line(&format!("{name}: {error}")));
         for voter in unsaved_voters {
             out.line(&format!(
@@ -161,6 +165,7 @@ fn row(remote: &Remote, machine: &plan::Machine) -> Row {
             .chain(validators.clone().filter(|it| it.admits_departed).map(|_| PAIR_PORT.to_owned()))
             .collect(),
         pending: validators.flat_map(|it| it.pending.iter().chain(&it.reloadable)).chain(of_etcd).cloned().collect(),
+        lacks_keys: machine.validator.as_ref().is_some_and(|it| it.lacks_keys && it.files.is_empty()),
         unsaved_voters: remote.changes.iter().flat_map(|changes| changes.unsaved_voters.clone()).collect(),
     }
 }

@@ -12,6 +12,8 @@ fn healthy() -> State {
         files: vec![],
         pending: vec![],
         reloadable: vec![],
+        gains_signer: false,
+        lacks_keys: false,
         admits_departed: false,
         needs_package: false,
         is_last_owner: role == Role::Owner,
@@ -211,6 +213,7 @@ prop_compose! {
             let it = validator(&mut state, index);
             (it.files, it.pending, it.reloadable) = (words(bit()), words(bit()), words(bit()));
             (it.needs_package, it.is_last_owner) = (bit() && scope == Scope::Apply, index == owner);
+            (it.gains_signer, it.lacks_keys) = (it.needs_package && bit(), index != owner && bit());
             it.role = if index == owner { Role::Owner } else if bit() { Role::Ready } else { Role::Starting("".into()) };
         }
         validator(&mut state, 1 - owner).service = services[0];
@@ -245,7 +248,13 @@ fn assert_harmless(before: &State, step: Step, after: &State) {
     }
     let Some(it) = step.machine().and_then(|index| before.machines[index].validator.as_ref()) else { return };
     match step {
-        Step::HandOver(_) => assert!(it.role == Role::Ready && it.pending.is_empty() && !it.needs_package),
+        Step::HandOver(_) => {
+            assert!(it.role == Role::Ready && it.pending.is_empty() && !it.needs_package && !it.lacks_keys)
+        }
+        Step::InstallFiles(_) => assert!(!it.gains_signer || !it.needs_package, "the signer's user may be missing"),
+        Step::InstallPackage(_) if !it.gains_signer && !it.files.is_empty() => {
+            panic!("an older version needs its keys")
+        }
         Step::RestartValidator(_) | Step::InstallPackage(_) | Step::RetireValidator(_)
             if it.service == Service::Running =>
         {
@@ -284,6 +293,7 @@ proptest! {
         if end == Decision::Done && state.scope == Scope::Apply {
             for (_, it) in state.own_validators() {
                 prop_assert!(it.files.is_empty() && !it.needs_package && !state.is_outdated(it) && !it.admits_departed);
+                prop_assert!(!it.lacks_keys || it.service == Service::Disabled);
             }
             for it in own().flat_map(|machine| &machine.etcd) {
                 prop_assert!(it.files.is_empty() && (it.pending.is_empty() || it.service == Service::Disabled));

@@ -42,7 +42,9 @@ impl State {
                 return Some(Decision::Wait(Wait::Votes));
             }
         }
-        Some(Decision::Do(if !validator.files.is_empty() {
+        Some(Decision::Do(if validator.needs_package && validator.gains_signer {
+            Step::InstallPackage(index)
+        } else if !validator.files.is_empty() {
             Step::InstallFiles(index)
         } else if validator.needs_package {
             Step::InstallPackage(index)
@@ -50,6 +52,8 @@ impl State {
             Step::StartValidator(index)
         } else if is_outdated {
             Step::RestartValidator(index)
+        } else if validator.service == Service::Running && validator.lacks_keys {
+            Step::SendKeys(index)
         } else if validator.service == Service::Running && !validator.reloadable.is_empty() {
             Step::Reload(index)
         } else {
@@ -102,7 +106,9 @@ impl State {
         let candidates = self.own_validators().filter(|(_, validator)| is_candidate(validator));
         match candidates.min_by_key(|(_, it)| (self.is_outdated(it), it.role != Role::Ready)) {
             _ if self.lacks_quorum() => Decision::Wait(Wait::Quorum),
-            Some((index, it)) if it.role == Role::Ready && !self.is_outdated(it) => Decision::Do(Step::HandOver(index)),
+            Some((index, it)) if it.role == Role::Ready && !self.is_outdated(it) && !it.lacks_keys => {
+                Decision::Do(Step::HandOver(index))
+            }
             Some((index, _)) => Decision::Wait(Wait::Validator(index)),
             None => Decision::Refuse(
                 "the owner would have to stop, and no standby runs that could take over: enable and start it"
@@ -151,15 +157,16 @@ impl State {
         }
         let Some(validator) = step.machine().and_then(|index| self.machines[index].validator.as_mut()) else { return };
         match step {
-            Step::InstallFiles(_) => validator.files.clear(),
+            Step::InstallFiles(_) => (validator.files, validator.lacks_keys) = (Vec::new(), false),
             Step::InstallPackage(_) => {
                 validator.needs_package = false;
                 validator.pending.push("the program".to_owned());
             }
             Step::StartValidator(_) | Step::RestartValidator(_) => {
                 (validator.service, validator.role) = (Service::Running, Role::Starting("it is starting".to_owned()));
-                (validator.pending, validator.reloadable) = (Vec::new(), Vec::new());
+                (validator.pending, validator.reloadable, validator.lacks_keys) = (Vec::new(), Vec::new(), false);
             }
+            Step::SendKeys(_) => validator.lacks_keys = false,
             Step::GuardPairPort(_) => validator.admits_departed = false,
             Step::Reload(_) => validator.reloadable.clear(),
             Step::HandOver(_) => (validator.role, validator.is_last_owner) = (Role::Owner, true),
