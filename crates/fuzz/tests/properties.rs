@@ -135,3 +135,10 @@ fn run_alone() -> MutexGuard<'static, ()> {
 
 /// The largest fuzz input, which is the size that ci/fuzz allows.
 const INPUT_BYTES_MAX: usize = 1 << 16;
+
+/// The seeds have every kind of payload. A running signer service must still understand the next version.
+#[test]
+fn the_encoding_of_the_signers_requests_stays() {
+    let bytes = (tandem_fuzz::targets::signer::TARGET.seeds)().concat();
+    assert_eq!(bytes.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(257) ^ u64::from(*byte)), 0);
+}

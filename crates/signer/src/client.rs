@@ -3,9 +3,9 @@
 
 use {
     crate::{
+        keystore::{Caller, Keystore, lock},
         protocol::{Denial, Payload, Reply, Request, SignerStatus, TipRule, decode, read_frame, write_frame},
         server::CHILD_ARGUMENTS,
-        vault::{Rights, Vault, lock},
     },
     rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
     std::{
@@ -28,8 +28,8 @@ use {
 /// A handle to a signer, which any thread may use.
 #[derive(Default)]
 pub struct SignerClient {
-    /// The vault, if it is in this process. There are no lanes then.
-    local: Option<Arc<Vault>>,
+    /// The keystore, if it is in this process. There are no lanes then.
+    local: Option<Arc<Keystore>>,
     lanes: Vec<(UnixStream, Mutex<()>)>,
     child: Mutex<Option<Child>>,
     loss: OnceLock<String>,
@@ -39,8 +39,8 @@ pub struct SignerClient {
 }
 
 impl SignerClient {
-    pub(crate) fn local(vault: Arc<Vault>) -> Self {
-        Self { local: Some(vault), ..Self::default() }
+    pub(crate) fn local(keystore: Arc<Keystore>) -> Self {
+        Self { local: Some(keystore), ..Self::default() }
     }
 
     /// Connects to a signer service.
@@ -93,7 +93,7 @@ impl SignerClient {
     /// Sends a request, and waits for its reply. Once the signer has ended or hung, every call fails at once.
     pub fn call(&self, request: &Request<'_>) -> Result<Reply, Denial> {
         let reply = match &self.local {
-            Some(vault) => vault.answer(Rights::Operator, request),
+            Some(keystore) => keystore.answer(Caller::Operator, request),
             None => self.exchange(request).unwrap_or_else(|error| {
                 match error.kind() {
                     // The request is too large, and nothing was sent.

@@ -4,9 +4,9 @@ use {
     crate::{
         client::SignerClient,
         keypair_file::read_key_text,
+        keystore::{Keystore, lock},
         marker::ServiceKey,
         protocol::{Denial, Payload, Reply, Request},
-        vault::{Vault, lock},
     },
     rustix::process::{Resource, getrlimit},
     std::{
@@ -43,9 +43,9 @@ impl Key {
         Self(Arc::new(Handle { pubkey, signer, is_in_service, bls_public_key: OnceLock::new() }))
     }
 
-    /// Adds a keypair to a vault in this process.
-    pub fn in_vault(vault: &Arc<Vault>, keypair: Keypair) -> Self {
-        Self::new(vault.add(keypair), Arc::new(SignerClient::local(vault.clone())), false)
+    /// Adds a keypair to a keystore in this process.
+    pub fn in_keystore(keystore: &Arc<Keystore>, keypair: Keypair) -> Self {
+        Self::new(keystore.add(keypair), Arc::new(SignerClient::local(keystore.clone())), false)
     }
 
     /// Returns the key's address.
@@ -90,7 +90,7 @@ impl Key {
 /// Keeps a keypair in this process, which suits throwaway keys, commands and tests.
 impl From<Keypair> for Key {
     fn from(keypair: Keypair) -> Self {
-        Self::in_vault(&Arc::default(), keypair)
+        Self::in_keystore(&Arc::default(), keypair)
     }
 }
 

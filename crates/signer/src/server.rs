@@ -3,9 +3,9 @@
 use {
     crate::{
         client::LANES,
+        keystore::{Caller, Keystore},
         protocol::{Denial, Request, decode_request, read_frame, write_frame},
         sandbox::lock_stack,
-        vault::{Rights, Vault},
     },
     rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg, sockopt::socket_peercred},
     std::{
@@ -39,8 +39,8 @@ pub fn run_child() -> io::Result<()> {
     }
     // The name only helps operators to tell the processes apart.
     let _ = fs::write("/proc/self/comm", "tandem-signer");
-    let vault = Arc::new(Vault::sandboxed());
-    let threads = streams.into_iter().map(|stream| spawn(vault.clone(), Rights::Parent, stream));
+    let keystore = Arc::new(Keystore::sandboxed());
+    let threads = streams.into_iter().map(|stream| spawn(keystore.clone(), Caller::Parent, stream));
     threads.collect::<io::Result<Vec<_>>>()?.into_iter().for_each(|thread| drop(thread.join()));
     Ok(())
 }
@@ -54,19 +54,19 @@ pub fn run_service(socket: &Path, validator_uid: u32) -> io::Result<()> {
     let (listener, own_uid) = (UnixListener::bind(socket)?, rustix::process::geteuid().as_raw());
     fs::set_permissions(socket, fs::Permissions::from_mode(0o666))?;
     sd_notify::notify(false, &[sd_notify::NotifyState::Ready])?;
-    let vault = Arc::new(Vault::sandboxed());
+    let keystore = Arc::new(Keystore::sandboxed());
     for stream in listener.incoming() {
         let admitted = stream.and_then(|stream| {
-            let rights = match socket_peercred(&stream)?.uid.as_raw() {
-                uid if uid == 0 || uid == own_uid => Ok(Rights::Operator),
+            let caller = match socket_peercred(&stream)?.uid.as_raw() {
+                uid if uid == 0 || uid == own_uid => Ok(Caller::Operator),
                 // Other users are not counted, so that they cannot page the operator.
                 uid if uid != validator_uid => return Ok(()),
-                _ if Arc::strong_count(&vault) > CONNECTIONS_MAX => Err(Denial::Full),
-                _ => Ok(Rights::Validator),
+                _ if Arc::strong_count(&keystore) > CONNECTIONS_MAX => Err(Denial::Full),
+                _ => Ok(Caller::Validator),
             };
-            match rights {
-                Ok(rights) => drop(spawn(vault.clone(), rights, stream)?),
-                Err(denial) => drop(vault.deny(denial)),
+            match caller {
+                Ok(caller) => drop(spawn(keystore.clone(), caller, stream)?),
+                Err(denial) => drop(keystore.deny(denial)),
             }
             Ok(())
         });
@@ -78,26 +78,26 @@ pub fn run_service(socket: &Path, validator_uid: u32) -> io::Result<()> {
     Ok(())
 }
 
-fn spawn(vault: Arc<Vault>, rights: Rights, stream: UnixStream) -> io::Result<thread::JoinHandle<()>> {
+fn spawn(keystore: Arc<Keystore>, caller: Caller, stream: UnixStream) -> io::Result<thread::JoinHandle<()>> {
     thread::Builder::new().spawn(move || {
         lock_stack();
-        let _closed = serve(&vault, rights, &stream, &stream);
+        let _closed = serve(&keystore, caller, &stream, &stream);
         lock_stack();
     })
 }
 
 /// Answers requests until the connection ends or cannot be parsed any further, which the error tells apart.
-pub fn serve(vault: &Vault, rights: Rights, mut input: impl Read, mut output: impl Write) -> io::Result<()> {
+pub fn serve(keystore: &Keystore, caller: Caller, mut input: impl Read, mut output: impl Write) -> io::Result<()> {
     loop {
         let body = read_frame(&mut input).inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
-                vault.deny(Denial::Malformed);
+                keystore.deny(Denial::Malformed);
             }
         })?;
         let request = decode_request(&body);
         // A request that hits a bug would hit it on both machines, so it must not end the connection.
-        let answer = |request| catch_unwind(AssertUnwindSafe(|| vault.answer(rights, request))).ok();
-        let reply = request.as_ref().ok().and_then(answer).unwrap_or_else(|| vault.deny(Denial::Malformed));
+        let answer = |request| catch_unwind(AssertUnwindSafe(|| keystore.answer(caller, request))).ok();
+        let reply = request.as_ref().ok().and_then(answer).unwrap_or_else(|| keystore.deny(Denial::Malformed));
         if !matches!(request, Ok(Request::PrepareVotes { .. })) {
             write_frame(&mut output, &reply)?;
         }

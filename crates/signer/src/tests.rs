@@ -1,4 +1,4 @@
-//! Tests the signer's memory, its rights, its sandbox and its sockets. `validator/tests` has the tests of the process.
+//! Tests the signer's memory, permissions, sandbox and sockets. `validator/tests` has the tests of the process.
 
 use {
     crate::{client::LANES, memory::SLOTS_MAX, sandbox, *},
@@ -14,10 +14,10 @@ fn vote(key: &Key, vote: Vote, shred_version: u16) -> Result<(), Denial> {
 
 #[test]
 fn neither_a_flood_nor_reloading_the_key_frees_a_slot() {
-    let (vault, keypair) = (Arc::new(Vault::with_blank_votes()), Keypair::new());
-    vote(&Key::in_vault(&vault, keypair.insecure_clone()), Vote::Skip { slot: 9 }, 1).unwrap();
-    assert_eq!(vault.status().keys, [], "the last handle wipes the key");
-    let key = Key::in_vault(&vault, keypair);
+    let (keystore, keypair) = (Arc::new(Keystore::with_blank_votes()), Keypair::new());
+    vote(&Key::in_keystore(&keystore, keypair.insecure_clone()), Vote::Skip { slot: 9 }, 1).unwrap();
+    assert_eq!(keystore.status().keys, [], "the last handle wipes the key");
+    let key = Key::in_keystore(&keystore, keypair);
     assert_eq!(vote(&key, Vote::Finalize { slot: 9 }, 1), Err(Denial::Conflict(9)));
     assert_eq!(vote(&key, Vote::Skip { slot: 9 }, 1), Ok(()));
     (0..2 * SLOTS_MAX as u64).for_each(|slot| vote(&key, Vote::Finalize { slot }, 2).unwrap());
@@ -38,22 +38,22 @@ fn a_fourth_fallback_and_a_repeat_of_the_highest_set_are_refused() {
 
 #[test]
 fn a_validator_cannot_change_the_signers_settings() {
-    let (vault, forbidden) = (Vault::default(), Reply::Denied(Denial::Forbidden));
+    let (keystore, forbidden) = (Keystore::default(), Reply::Denied(Denial::Forbidden));
     for request in
         [Request::SetTips(None), Request::ReleaseKey(Pubkey::default()), Request::AddKey { name: "", text: b"" }]
     {
-        assert_eq!(vault.answer(Rights::Validator, &request), forbidden);
+        assert_eq!(keystore.answer(Caller::Validator, &request), forbidden);
     }
     let replies =
-        [Rights::Parent, Rights::Parent, Rights::Operator].map(|it| vault.answer(it, &Request::SetTips(None)));
-    assert_eq!((replies, vault.status().refusals), ([Reply::Done, forbidden, Reply::Done], 4));
+        [Caller::Parent, Caller::Parent, Caller::Operator].map(|it| keystore.answer(it, &Request::SetTips(None)));
+    assert_eq!((replies, keystore.status().refusals), ([Reply::Done, forbidden, Reply::Done], 4));
 }
 
 #[test]
 fn a_malformed_request_is_counted_and_only_an_oversized_one_ends_the_connection() {
-    let (vault, mut output) = (Vault::default(), Vec::new());
-    let ended = serve(&vault, Rights::Validator, &[1, 0, 0, 0, 77, 0, 0, 0, 0, 255, 255, 255, 255][..], &mut output);
-    assert_eq!((ended.unwrap_err().kind(), vault.status().refusals), (ErrorKind::InvalidData, 3));
+    let (keystore, mut output) = (Keystore::default(), Vec::new());
+    let ended = serve(&keystore, Caller::Validator, &[1, 0, 0, 0, 77, 0, 0, 0, 0, 255, 255, 255, 255][..], &mut output);
+    assert_eq!((ended.unwrap_err().kind(), keystore.status().refusals), (ErrorKind::InvalidData, 3));
     assert_eq!(output, [8, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0].repeat(2));
 }
 
@@ -68,11 +68,11 @@ fn only_a_vote_history_may_be_large() {
 #[test]
 fn stuck_pongs_neither_delay_a_vote_nor_count_as_a_hang() {
     let (ours, theirs): (Vec<_>, Vec<_>) = (0..LANES).map(|_| UnixStream::pair().unwrap()).unzip();
-    let vault = Vault::default();
-    let key = vault.add(Keypair::new());
+    let keystore = Keystore::default();
+    let key = keystore.add(Keypair::new());
     thread::scope(|scope| {
         for stream in &theirs[..3] {
-            scope.spawn(|| serve(&vault, Rights::Validator, &*stream, &*stream));
+            scope.spawn(|| serve(&keystore, Caller::Validator, &*stream, &*stream));
         }
         let client = Arc::new(SignerClient::open(ours, None).unwrap());
         let pong = move || Request::Sign(key, Payload::Node(vec![NodePayload::Pong { token: [1; 32] }]));
@@ -99,7 +99,7 @@ fn each_sandbox_that_the_kernel_accepts_takes_effect() {
 #[test]
 fn a_kernel_without_the_sandboxes_is_reported() {
     // Under the filter, their system calls fail as they do on such a kernel.
-    let status = thread::spawn(|| (sandbox::filter_calls().is_ok(), Vault::sandboxed().status())).join().unwrap().1;
+    let status = thread::spawn(|| (sandbox::filter_calls().is_ok(), Keystore::sandboxed().status())).join().unwrap().1;
     assert!(status.missing.ends_with(&["Landlock".to_owned(), "seccomp".to_owned()]), "{status:?}");
 }
 

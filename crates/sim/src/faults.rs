@@ -35,7 +35,7 @@ impl Host {
             ledger_root: 0,
             memory: LastSeenFiles::default(),
             has_voter: false,
-            signer: tandem_signer::Vault::with_blank_votes().into(),
+            signer: tandem_signer::Keystore::with_blank_votes().into(),
             shred_version: 0,
             doubts: false,
             wall_skew_ms: 0,

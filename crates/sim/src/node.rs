@@ -25,7 +25,7 @@ use {
     tandem_monitor::owner::AutoConfig,
     tandem_producer::{Leader, tower::WindowConfig},
     tandem_role::{Config, Machine, OnRestart, event::RequestId},
-    tandem_signer::{Key, Vault},
+    tandem_signer::{Key, Keystore},
     tandem_types::{Block, InstanceId, Keypair, MonoTime, Pubkey, Signer, Slot, UnixMillis},
     tandem_vote::ClockReadings,
 };
@@ -61,7 +61,7 @@ pub struct Host {
     /// Whether the machine has the vote account's next voter and next identity as `--authorized-voter` keys.
     pub has_voter: bool,
     /// The signer service, whose memory outlives the validator's processes.
-    pub signer: Arc<Vault>,
+    pub signer: Arc<Keystore>,
     pub shred_version: u16,
     /// Whether the machine distrusts (has quarantined) the vote store, and no operator has recovered it since.
     pub doubts: bool,
@@ -237,7 +237,7 @@ impl Process {
         instance[..8].copy_from_slice(&salt.to_le_bytes());
         instance[8] = node as u8;
         let instance = InstanceId(instance);
-        let load = |keypair| Key::in_vault(&host.signer, keypair);
+        let load = |keypair| Key::in_keystore(&host.signer, keypair);
         let keyring = Arc::new(Keyring::new(load(standby_key(node))).with_shred_version(host.shred_version));
         if spec.knows_identity {
             keyring.hold_identity(load(identity.insecure_clone()));

@@ -62,7 +62,7 @@ impl World {
         self.note_command(node, request, contested);
         self.note(node, "set-identity", u64::from(contested));
         let flags = tandem_failover::IdentityFlags { require_tower, may_adopt: false };
-        let keypair = Key::in_vault(&self.hosts[node].signer, keypair);
+        let keypair = Key::in_keystore(&self.hosts[node].signer, keypair);
         self.role(node, |driver, now, io| driver.set_identity(now, request, keypair, flags, io));
     }
 
@@ -164,8 +164,8 @@ impl World {
             let lacks = |slot| !process.keyring.holds_voter(&self.chain.account.authorized_voter(slot));
             if !host.has_voter && (tip + 1..=tip + 2 * NUM_CONSECUTIVE_LEADER_SLOTS).any(lacks) {
                 host.has_voter = true;
-                process.keyring.add_voter(Key::in_vault(&host.signer, voter_key()));
-                process.keyring.add_voter(Key::in_vault(&host.signer, next_identity_key()));
+                process.keyring.add_voter(Key::in_keystore(&host.signer, voter_key()));
+                process.keyring.add_voter(Key::in_keystore(&host.signer, next_identity_key()));
             }
         }
     }

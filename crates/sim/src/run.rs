@@ -101,9 +101,10 @@ pub(crate) fn guarded(run: impl FnOnce()) -> Option<Violation> {
 mod tests {
     use super::*;
 
-    /// Runs two histories of the same slots with the same signers, and returns whether the second has a violation.
+    /// Runs two histories of the same slots with the same signers, and returns the second one's violation.
     fn reuses_slots(new_world: fn(u64, bool) -> World, seed: u64, shred_version: u16) -> Option<Violation> {
-        let (before, mut after) = (new_world(seed, false), new_world(seed + 100, false));
+        let (before, mut after) = (new_world(seed, false), new_world(seed, false));
+        after.rng.next();
         for (old, new) in before.hosts.iter().zip(&mut after.hosts) {
             (new.signer, new.shred_version) = (old.signer.clone(), shred_version);
         }

@@ -142,13 +142,12 @@ impl SavedTower {
         out.0
     }
 
-    /// Parses the signed part of a tower file, in the current version or in that from before agave 1.14.
+    /// Parses the signed part of a file. Version 0 (tower1_7_14.rs) has a bare `Vote` where version 1 has the enum.
     pub fn decode_data(data: &[u8], current: bool) -> Result<Self, Reject> {
         let mut input = Reader::new(data, "tower");
         let (node_pubkey, threshold_depth) = (input.pubkey()?, input.u64()?);
         let threshold_size = f64::from_le_bytes(input.array()?);
         let vote_state = TowerVoteState::read(&mut input)?;
-        // Version 0 (tower1_7_14.rs) has a bare `Vote` where version 1 has the enum.
         let last_vote = if current { LastVote::read(&mut input)? } else { LastVote::read_vote(&mut input)? };
         let last_timestamp = BlockTimestamp::read(&mut input)?;
         input.finish()?;

@@ -24,8 +24,8 @@ pub fn signer(command: &SignerCommand) -> Result<(), Failure> {
         SignerCommand::Add { at, keypair } => {
             add(&SignerClient::connect(&at.socket)?, keypair.as_deref().unwrap_or(Path::new("-"))).map(drop)
         }
-        SignerCommand::Remove { at, address } => {
-            remove(&SignerClient::connect(&at.socket)?, *address).map_err(Failure::refused)
+        SignerCommand::Remove { at, key } => {
+            remove(&SignerClient::connect(&at.socket)?, address("the key", key)?).map_err(Failure::refused)
         }
         SignerCommand::Status { at, format } => status(&SignerClient::connect(&at.socket)?, *format),
     }

@@ -36,8 +36,8 @@ pub enum SignerCommand {
     Remove {
         #[command(flatten)]
         at: SignerSocket,
-        /// Address of the key
-        address: tandem_types::Pubkey,
+        /// Address or keypair file of the key
+        key: String,
     },
     /// Show the service's keys, its refusals, and what its sandbox lacks
     Status {

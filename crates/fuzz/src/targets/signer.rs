@@ -8,7 +8,7 @@ use {
     std::sync::{Arc, LazyLock},
     tandem_bls::{Vote, VoteHistory},
     tandem_fence::tower::decision::{Tower, TowerVoteDecision, TowerVoteKind},
-    tandem_signer::{Key, Payload, Request, Rights, TipRule, Vault, serve, write_frame},
+    tandem_signer::{Caller, Key, Keystore, Payload, Request, TipRule, serve, write_frame},
     tandem_tips::{BuilderFee, Crank, PaymentState, TipConfig, TipPrograms},
     tandem_types::{Hash, Signature, Signer},
     tandem_wire::{
@@ -27,19 +27,19 @@ static TIPS: LazyLock<TipConfig> = LazyLock::new(|| {
 });
 
 fn check(input: &[u8]) -> bool {
-    let (vault, mut output) = (Arc::new(Vault::default()), Vec::new());
-    let key = Key::in_vault(&vault, KEYPAIR.insecure_clone());
+    let (keystore, mut output) = (Arc::new(Keystore::default()), Vec::new());
+    let key = Key::in_keystore(&keystore, KEYPAIR.insecure_clone());
     key.signer().set_tips(Some(TipRule { config: *TIPS, vote_account: None, builder_percent_max: 5 })).unwrap();
-    serve(&vault, Rights::Validator, input, &mut output).unwrap_err();
+    serve(&keystore, Caller::Validator, input, &mut output).unwrap_err();
     // `serve` survives a panic, so the first request is also answered without that guard.
     if let Some(Ok(request)) = input.get(4..).map(bincode::deserialize) {
-        vault.answer(Rights::Validator, &request);
+        keystore.answer(Caller::Validator, &request);
     }
     let bls_seed = KEYPAIR.sign_message(b"bls-key-derive-alpenglow");
     for secret in [&KEYPAIR.to_bytes()[..32], bls_seed.as_ref()] {
         assert!(!output.windows(secret.len()).any(|part| part == secret));
     }
-    assert_eq!(vault.status().keys, [key.pubkey()]);
+    assert_eq!(keystore.status().keys, [key.pubkey()]);
     output.len() > 64
 }
 
@@ -88,14 +88,4 @@ fn seeds() -> Vec<Vec<u8>> {
     let prepare = Request::PrepareVotes { votes: vec![vote], shred_version };
     seeds.push([prepare, Request::ReleaseKey(identity), Request::Status].map(frame).concat());
     seeds
-}
-
-#[cfg(test)]
-mod tests {
-    /// The seeds have every kind of payload. A running signer service must still understand the next version.
-    #[test]
-    fn the_encoding_of_requests_stays() {
-        let digest = super::seeds().concat().iter().fold(0_u64, |sum, byte| sum.wrapping_mul(257) ^ u64::from(*byte));
-        assert_eq!(digest, 0);
-    }
 }

@@ -21,7 +21,7 @@ use {
 
 /// The secret keys, and the memory of their signatures. That memory outlives a key's removal.
 #[derive(Default)]
-pub struct Vault {
+pub struct Keystore {
     /// Each key, with the number of times that it was added and not released.
     keys: RwLock<BTreeMap<Pubkey, (Arc<Secret>, u64)>>,
     votes: SlotMemory<Vec<Vote>>,
@@ -33,7 +33,7 @@ pub struct Vault {
     /// The rule for tip cranks with its derived addresses. The outer `None` means that nobody has set one yet.
     tips: Mutex<Option<Option<(TipRule, TipPrograms)>>>,
     refusals: Mutex<(u64, Option<Denial>)>,
-    /// The protections that the sandbox lacks, or `None` if this vault is not in a signer process.
+    /// The protections that the sandbox lacks, or `None` if this keystore is not in a signer process.
     missing: Option<Vec<String>>,
     leaves_votes_blank: bool,
 }
@@ -44,9 +44,9 @@ struct Secret {
     bls: OnceLock<Option<BlsSecretKey>>,
 }
 
-/// The requests that a connection may make besides asking for signatures.
+/// The kind of client on a connection, which decides what it may ask for besides signatures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Rights {
+pub enum Caller {
     /// A service's validator may change nothing.
     Validator,
     /// The validator that has started this signer may add and release keys, and set the tip rule once.
@@ -54,20 +54,20 @@ pub enum Rights {
     Operator,
 }
 
-impl Vault {
-    /// Creates a vault for the simulator, which makes all checks but returns zeros in place of costly BLS signatures.
+impl Keystore {
+    /// Creates the simulator's keystore, which makes all checks but returns zeros in place of costly BLS signatures.
     pub fn with_blank_votes() -> Self {
         Self { leaves_votes_blank: true, ..Self::default() }
     }
 
-    /// Confines this process for good, and creates its vault. No other thread may run yet.
+    /// Confines this process for good, and creates its keystore. No other thread may run yet.
     pub(crate) fn sandboxed() -> Self {
         Self { missing: Some(sandbox::enter()), ..Self::default() }
     }
 
     /// Carries out a request, or counts its refusal.
-    pub fn answer(&self, rights: Rights, request: &Request<'_>) -> Reply {
-        self.carry_out(rights, request).unwrap_or_else(|denial| self.deny(denial))
+    pub fn answer(&self, caller: Caller, request: &Request<'_>) -> Reply {
+        self.carry_out(caller, request).unwrap_or_else(|denial| self.deny(denial))
     }
 
     pub(crate) fn deny(&self, denial: Denial) -> Reply {
@@ -90,7 +90,7 @@ impl Vault {
         pubkey
     }
 
-    fn carry_out(&self, rights: Rights, request: &Request<'_>) -> Result<Reply, Denial> {
+    fn carry_out(&self, caller: Caller, request: &Request<'_>) -> Result<Reply, Denial> {
         match request {
             Request::Status => return Ok(Reply::Status(self.status())),
             Request::Sign(key, payload) => return self.sign(*key, payload).map(Reply::Bytes),
@@ -100,7 +100,7 @@ impl Vault {
                 *lock(&self.prepared) =
                     votes.map(|vote| ((*vote, *shred_version), HashedVote::new(*vote, *shred_version))).collect();
             }
-            _ if rights == Rights::Validator => return Err(Denial::Forbidden),
+            _ if caller == Caller::Validator => return Err(Denial::Forbidden),
             Request::AddKey { name, text } => {
                 require(self.status().keys.len() < KEYS_MAX, Denial::Full)?;
                 let added = read_keypair(&mut &**text, name).map(|keypair| self.add(keypair));
@@ -114,7 +114,7 @@ impl Vault {
             }
             Request::SetTips(rule) => {
                 let mut tips = lock(&self.tips);
-                require(tips.is_none() || rights == Rights::Operator, Denial::Forbidden)?;
+                require(tips.is_none() || caller == Caller::Operator, Denial::Forbidden)?;
                 *tips = Some(rule.map(|rule| (rule, TipPrograms::new(rule.config))));
             }
         }
