@@ -83,12 +83,12 @@ spare() {
   until_true 120 "machine $1 has booted" on "$1" true
 }
 
-# Writes $1.deb, whose program runs the shell command $2 whenever the validator's service starts it.
+# Writes $1.deb, whose program runs the shell command $2 whenever a service starts it.
 broken_package() {
   dpkg-deb --raw-extract tandem-validator_*.deb broken
   mv broken/usr/bin/validator broken/usr/bin/tandem-lab
   # shellcheck disable=SC2016 # The machine expands it.
-  printf '#!/bin/sh\n[ -z "$WATCHDOG_USEC" ] || %s\nexec "${0%%/*}/tandem-lab" "$@"\n' "$2" |
+  printf '#!/bin/sh\n[ -z "$NOTIFY_SOCKET" ] || %s\nexec "${0%%/*}/tandem-lab" "$@"\n' "$2" |
     install /dev/stdin broken/usr/bin/validator
   (cd broken && find usr -type f -print0 | xargs -0 md5sum >DEBIAN/md5sums)
   dpkg-deb -Zzstd -z1 --build broken "$1.deb" >/dev/null
@@ -97,7 +97,9 @@ broken_package() {
 
 broken_packages() {
   broken_package crashes-at-start 'exit 101'
-  broken_package crashes-as-owner '(until /usr/bin/tandem-lab --ledger /var/lib/tandem monitor --once --output json |
+  # shellcheck disable=SC2016 # The machine expands it.
+  broken_package crashes-as-owner '[ "$USER" != sol ] ||
+    (until /usr/bin/tandem-lab --ledger /var/lib/tandem monitor --once --output json |
     grep -q "^{.role.:.ACTIVE"; do sleep 0.5; done 2>/dev/null; kill -KILL $$) & :'
 }
 

@@ -185,7 +185,8 @@ launch_validator() {
   if has_systemd; then
     systemctl stop tandem-validator
     stop_signer
-    [ "$(staged custody)" = validator ] || staged feed_signer
+    # Without its signer the validator exits, and so a faulty package is taken back as after any crash.
+    [ "$(staged custody)" = validator ] || (staged feed_signer) || true
   fi
   launch tandem-validator
 }
