@@ -123,6 +123,13 @@ impl Change<'_> {
                 (KeyCustody::Validator | KeyCustody::Signer | KeyCustody::Memory, _) => {}
             }
         }
+        for (machine, files) in self.folder.machines.iter().zip(&self.survey.files) {
+            let has_signer = files.iter().any(|file| file.source.ends_with(MARKER));
+            for file in files.iter().filter(|file| has_signer && file.is_exposed_key(files)) {
+                let path = format!("{}/{}", machine.name, file.source);
+                self.out.warn(&format!("{path} is no identity or voter, so the user sol gets that key on disk"));
+            }
+        }
         if self.folder.fallback().is_some() && self.folder.custody(self.folder.primary()?)? == KeyCustody::Memory {
             self.out.warn("the fallback's machine has the identity's key on its disk, because agave needs it there");
         }

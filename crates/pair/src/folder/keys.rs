@@ -67,7 +67,9 @@ impl Folder {
     /// Returns the file names of the identity and the voters that a machine's configuration uses.
     fn staked_keys(&self, machine: &Machine) -> Result<Vec<String>, Failure> {
         let toml = machine.toml();
-        let keys = text::keys(&self.text(&toml)?).ok_or_else(|| self.failure(&toml, &"it is not valid TOML"))?;
+        let content = self.text(&toml)?;
+        content.parse::<toml::Table>().map_err(|error| self.failure(&toml, &error))?;
+        let keys = text::keys(&content).unwrap_or_default();
         if keys.get("vote-account").and_then(Value::as_str).is_some_and(|it| it.parse::<Pubkey>().is_err()) {
             return Err(self.failure(&toml, &"the signer needs vote-account as an address, and not as a file"));
         }
@@ -86,6 +88,13 @@ impl Folder {
 }
 
 impl MachineFile {
+    /// Returns whether this is a key, other than the standby's own, that `files` leave to the validator's user.
+    pub fn is_exposed_key(&self, files: &[Self]) -> bool {
+        let is_marked = files.iter().any(|file| file.source.strip_suffix(MARKER) == Some(&self.source));
+        let is_key = tandem_identity::read_keypair(&mut &self.bytes[..], "").is_ok();
+        is_key && !is_marked && self.source.starts_with("tandem/") && !self.source.ends_with(UNSTAKED)
+    }
+
     /// Returns the address of this file's key, if it is one for the signer's memory.
     pub fn signer_key(&self) -> Option<String> {
         let name = self.source.strip_prefix("signer/")?;

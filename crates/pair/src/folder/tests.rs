@@ -140,6 +140,7 @@ fn a_staked_key_reaches_only_its_chosen_holder() {
         let on_disk = files.iter().filter(|file| file.bytes == secret && file.target().is_some()).count();
         let markers = files.iter().filter(|file| file.source.ends_with(MARKER)).count();
         assert_eq!([on_disk, markers, files.iter().filter_map(MachineFile::signer_key).count()], expected);
+        assert_eq!(files.iter().filter(|file| file.is_exposed_key(&files)).count(), 2 - markers);
     }
     folder.edit(&machine.toml(), |toml| toml.replace("/etc/tandem/validator-keypair", "/home/sol/key")).unwrap();
     assert!(folder.files_for(&machine, true).err().unwrap().what.contains("cannot get /home/sol/key"));
