@@ -4,7 +4,7 @@
 
 use {
     super::{cluster::is_host_and_port, settings::ADDRESSES},
-    crate::text::is_host,
+    crate::{folder::MARKER, text::is_host},
     clap::Parser,
     std::{
         ffi::OsString,
@@ -53,8 +53,9 @@ fn read(folder: &Path) -> Result<(Cli, Vec<(String, IpAddr)>), Failure> {
         let Some((flag, value)) = text.strip_prefix("--").and_then(|text| text.split_once('=')) else {
             return Ok(word);
         };
-        let staged = value.strip_prefix("/etc/tandem/").map(|name| folder.join(name));
-        if let Some(staged) = staged.filter(|staged| staged.exists()) {
+        // A key of the signer has only its marker here.
+        let is_staged = |name: &&str| ["", MARKER].iter().any(|end| folder.join(format!("{name}{end}")).exists());
+        if let Some(staged) = value.strip_prefix("/etc/tandem/").filter(is_staged).map(|name| folder.join(name)) {
             return Ok(format!("--{flag}={}", staged.display()).into());
         }
         if flag.ends_with("bind-address") {

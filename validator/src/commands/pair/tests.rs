@@ -363,3 +363,14 @@ fn an_edited_file_is_checked_as_a_start_would_check_it() {
         assert!(refused.to_string().contains(why), "{refused}");
     }
 }
+
+#[test]
+fn a_key_of_the_signer_is_checked_without_its_file_and_without_the_signer() {
+    let fixture = Fixture::new();
+    fixture.init(ALL, "").unwrap();
+    let folder = fixture.path("pair/primary/tandem");
+    let marker = format!("{} {}\n", fixture.address("identity.json"), fixture.path("no-socket").display());
+    fs::remove_file(folder.join("validator-keypair.json")).unwrap();
+    fs::write(folder.join("validator-keypair.json.signer"), marker).unwrap();
+    validate::on_machine(&folder, check_start).unwrap();
+}
