@@ -111,9 +111,10 @@ run_machine() {
     status=0 group=$(mktemp -d "/sys/fs/cgroup/$1-boot-XXXXXX")
     chmod 755 "$group"
     echo "$BASHPID" >"$group/cgroup.procs"
-    # agave needs io_uring and locked memory, and nftables needs CAP_NET_ADMIN.
+    # agave needs io_uring and locked memory, the signer Landlock, and nftables needs CAP_NET_ADMIN.
     systemd-nspawn --directory="$work/$1" --boot --register=no --keep-unit --link-journal=no --resolv-conf=off \
       --capability=CAP_IPC_LOCK,CAP_NET_ADMIN --system-call-filter='@aio @memlock' \
+      --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self' \
       --network-namespace-path="/run/netns/$1" || status=$?
   done
 }
