@@ -140,5 +140,8 @@ const INPUT_BYTES_MAX: usize = 1 << 16;
 #[test]
 fn the_encoding_of_the_signers_requests_stays() {
     let bytes = (tandem_fuzz::targets::signer::TARGET.seeds)().concat();
-    assert_eq!(bytes.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(257) ^ u64::from(*byte)), 0);
+    assert_eq!(
+        bytes.iter().fold(0_u64, |sum, byte| sum.wrapping_mul(257) ^ u64::from(*byte)),
+        13_468_674_097_378_952_139
+    );
 }

@@ -72,6 +72,7 @@ pub enum Payload<'a> {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant)] // Replies are never stored.
 pub enum Reply {
     Done,
     Denied(Denial),

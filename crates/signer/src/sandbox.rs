@@ -26,6 +26,7 @@ pub(crate) fn lock_memory<T>(value: &T) -> bool {
 
 /// Zeroes and locks the stack below the caller, where parsing a key and signing leave copies of it.
 #[inline(never)]
+#[allow(clippy::unnecessary_mut_passed)] // An array that is only read could be moved off the stack.
 pub(crate) fn lock_stack() -> bool {
     let mut stack = [0_u8; STACK_BYTES];
     lock_memory(black_box(&mut stack))

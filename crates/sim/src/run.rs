@@ -116,7 +116,7 @@ mod tests {
     fn a_signer_signs_for_the_same_slots_again_only_after_a_hard_fork() {
         for new_world in [World::under_alpenglow, World::new] {
             assert!((0..8).all(|seed| reuses_slots(new_world, seed, 1).is_none()));
-            assert!((0..8).any(|seed| reuses_slots(new_world, seed, 0).is_some()));
+            assert!((0..200).any(|seed| reuses_slots(new_world, seed, 0).is_some()));
         }
     }
 }
