@@ -255,8 +255,10 @@ firewall() {
   on 1 'nft list table inet tandem' >/dev/null || fail 'no rules are loaded'
   until_true 120 'pair/check has no warning' has_no_warning
 }
-# A container cannot raise the limits of its socket buffers.
-has_no_warning() { validator pair check-machines >check.out && ! grep WARN check.out | grep -v 'socket buffer'; }
+# A container cannot raise the limits of its socket buffers, and this genesis makes the identity the withdrawer.
+has_no_warning() {
+  validator pair check-machines >check.out && ! grep WARN check.out | grep -v 'socket buffer\|withdrawer'
+}
 
 practice() {
   free handover typed handover 'validator pair handover'
