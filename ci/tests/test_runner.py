@@ -10,7 +10,8 @@ from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
 FULL = "ci/alerts/run ci/clippy ci/dashboard/run ci/faults/run ci/guide/run ci/lint/run target/debug/validator"
-RELEASE = "ci/conformance/run ci/fetch-etcd ci/fuzz ci/older/run"
+FULL += " ci/deb/units"
+RELEASE = "ci/conformance/run ci/deb/reproducible ci/fetch-etcd ci/fuzz ci/older/run"
 TOOLS = "bin/cargo bin/node bin/npm bin/python3 bin/unshare ci/unpack-peer scripts/install-deps"
 # A stand-in records its call and then runs $BEHAVIOUR, in which `await TEXT` waits until the record contains TEXT.
 STAND_IN = """#!/usr/bin/env bash
