@@ -26,7 +26,7 @@ pub(crate) struct SlotMemory<T>(Mutex<Table<T>>);
 struct Table<T> {
     places: BTreeMap<Series, usize>,
     series: Vec<Records<T>>,
-    /// For each record, oldest first, the place of its series.
+    /// The eviction queue, which has an index into `series` for each remembered slot, oldest first.
     order: VecDeque<usize>,
 }
 

@@ -79,7 +79,7 @@ pub struct PairInitArgs {
     #[arg(long, value_name = "KEYPAIR")]
     pub authorized_voter: Vec<PathBuf>,
 
-    /// Who holds the identity and the authorized voters on the validators' machines
+    /// Place where each validator's machine keeps the identity and authorized voter keys
     #[arg(long, value_enum, value_name = "HOLDER", default_value = "signer")]
     pub keys: KeyCustody,
 

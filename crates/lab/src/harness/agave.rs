@@ -69,7 +69,7 @@ const MEMO: Pubkey = Pubkey::from_str_const("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXg
 /// The C source of a `setrlimit` wrapper that caps agave's request for open files at the hard limit. It does not fake
 /// other limits, because agave's snapshot service fails if agave wrongly believes that it may lock memory.
 ///
-/// It also enlarges the buffers of UDP sockets. agave leaves that to `net.core.rmem_default`, and with Debian's value
+/// The library also enlarges UDP buffers. agave leaves that to `net.core.rmem_default`, and with Debian's value
 /// it drops shreds, repairs them 250 ms later, and loses the leader window after such a block.
 const LIMIT_SHIM: &str = r"
 #define _GNU_SOURCE
